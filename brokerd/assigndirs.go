@@ -51,7 +51,8 @@ type assigner struct {
 
 func (b *Broker) newAssigner() *assigner {
 	return &assigner{
-		controller: b.client, nodeID: b.cfg.NodeID, logger: b.logger.Named("assignments"), epoch: b.session.epoch, poke: make(chan struct{}, 1),
+		controller: b.client, nodeID: b.cfg.NodeID, logger: b.logger.Named("assignments"),
+		epoch: b.session.epoch, poke: make(chan struct{}, 1),
 		misplaced: func() []replica.Place { return b.replicas.Misplaced() },
 		placed:    func(list ...replica.Place) { b.replicas.Placed(list...) },
 	}
@@ -137,7 +138,8 @@ func (a *assigner) send(ctx context.Context, epoch int64, batch []replica.Place)
 func isFinal(code controllerv1.ErrorCode) bool {
 	switch code {
 	case controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID,
-		controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, controllerv1.ErrorCode_ERROR_CODE_NOT_LEADER_OR_FOLLOWER:
+		controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
+		controllerv1.ErrorCode_ERROR_CODE_NOT_LEADER_OR_FOLLOWER:
 		return true
 	default:
 		return false

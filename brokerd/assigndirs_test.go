@@ -27,7 +27,9 @@ type fakeAssignmentClient struct {
 	result func(*controllerv1.ReplicaAssignmentToDirectory) *controllerv1.Error
 }
 
-func (d *fakeAssignmentClient) AssignReplicas(_ context.Context, req *controllerv1.AssignReplicasRequest) (*controllerv1.AssignReplicasResponse, error) {
+func (d *fakeAssignmentClient) AssignReplicas(
+	_ context.Context, req *controllerv1.AssignReplicasRequest,
+) (*controllerv1.AssignReplicasResponse, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.sizes, d.at = append(d.sizes, len(req.GetReplicas())), append(d.at, time.Now())
@@ -69,7 +71,8 @@ func (s *pendingAssignments) add(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for range n {
-		s.list = append(s.list, replica.Place{ID: fsm.PartitionID{Topic: fsm.UUID{1}, Partition: int32(len(s.list))}, Directory: fsm.UUID{15: 200}})
+		s.list = append(s.list,
+			replica.Place{ID: fsm.PartitionID{Topic: fsm.UUID{1}, Partition: int32(len(s.list))}, Directory: fsm.UUID{15: 200}})
 	}
 }
 
@@ -96,7 +99,10 @@ func assigned(t *testing.T, desk *fakeAssignmentClient, epoch func() int64, duri
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		s := &pendingAssignments{}
-		a := &assigner{controller: desk, nodeID: 1, logger: hclog.NewNullLogger(), epoch: epoch, misplaced: s.misplaced, placed: s.placed, poke: make(chan struct{}, 1)}
+		a := &assigner{
+			controller: desk, nodeID: 1, logger: hclog.NewNullLogger(), epoch: epoch,
+			misplaced: s.misplaced, placed: s.placed, poke: make(chan struct{}, 1),
+		}
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { a.run(ctx) })
@@ -116,7 +122,8 @@ func TestAssignmentsAreBatched(t *testing.T) {
 			a.nudge()
 		}
 		time.Sleep(time.Second)
-		if len(desk.requests()) != 3 || desk.requests()[0] != assignBatchMax || desk.requests()[1] != assignBatchMax || desk.requests()[2] != 500 || len(s.misplaced()) != 0 {
+		if len(desk.requests()) != 3 || desk.requests()[0] != assignBatchMax ||
+			desk.requests()[1] != assignBatchMax || desk.requests()[2] != 500 || len(s.misplaced()) != 0 {
 			t.Errorf("I20: requests of %v, %d left", desk.requests(), len(s.misplaced()))
 		}
 		a.nudge()
@@ -148,7 +155,8 @@ func TestAssignmentsAreRetriedWithBackoff(t *testing.T) {
 // The exception is a replica that no longer belongs to the broker.
 func TestARejectedAssignmentIsRetried(t *testing.T) {
 	codes := []controllerv1.ErrorCode{
-		controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
+		controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID,
+		controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
 		controllerv1.ErrorCode_ERROR_CODE_NOT_LEADER_OR_FOLLOWER, controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
 	}
 	desk := &fakeAssignmentClient{result: func(r *controllerv1.ReplicaAssignmentToDirectory) *controllerv1.Error {
@@ -158,7 +166,8 @@ func TestARejectedAssignmentIsRetried(t *testing.T) {
 		s.add(len(codes))
 		a.nudge()
 		time.Sleep(time.Second)
-		if left := s.misplaced(); len(left) != 1 || left[0].ID.Partition != 4 || len(desk.requests()) < 2 || desk.requests()[1] != 1 {
+		left := s.misplaced()
+		if len(left) != 1 || left[0].ID.Partition != 4 || len(desk.requests()) < 2 || desk.requests()[1] != 1 {
 			t.Errorf("left %v after requests of %v", left, desk.requests())
 		}
 	})

@@ -117,7 +117,10 @@ func Open(cfg Config) (_ *Broker, err error) {
 	cfg.logMemory()
 	logger := refusal.Watch(cfg.Logger)
 	cfg.Logger = logger
-	b := &Broker{cfg: cfg, logger: logger, refusals: logger.List, incarnation: fsm.RandomUUID(rand.Reader), killed: make(chan struct{}), identityWriter: make(chan struct{}, 1)}
+	b := &Broker{
+		cfg: cfg, logger: logger, refusals: logger.List, incarnation: fsm.RandomUUID(rand.Reader),
+		killed: make(chan struct{}), identityWriter: make(chan struct{}, 1),
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, b.release())
@@ -185,7 +188,8 @@ func (b *Broker) Addr(i int) net.Addr { return b.bound[i].Addr() }
 
 func (b *Broker) openMetadata() error {
 	follower, err := metadata.Open(metadata.Config{
-		Dir: b.cfg.MetadataDir, ClusterID: b.directories.ClusterID(), Source: b.followQuorum, Logger: b.logger.Named("metadata"),
+		Dir: b.cfg.MetadataDir, ClusterID: b.directories.ClusterID(),
+		Source: b.followQuorum, Logger: b.logger.Named("metadata"),
 	})
 	if err != nil {
 		return b.refuseMetadata(err)
@@ -206,7 +210,8 @@ func (b *Broker) openMetadata() error {
 // assemble creates the broker's components.
 func (b *Broker) assemble() (err error) {
 	b.client, err = client.New(client.Config{
-		Controllers: b.cfg.Controllers, ClusterID: b.directories.ClusterID(), Dial: b.cfg.Dial, TLS: b.cfg.ControllerTLS, Logger: b.logger.Named("client"),
+		Controllers: b.cfg.Controllers, ClusterID: b.directories.ClusterID(),
+		Dial: b.cfg.Dial, TLS: b.cfg.ControllerTLS, Logger: b.logger.Named("client"),
 		Lineage: func() fsm.LineageID { lineage, _ := b.metadata.Position(); return lineage },
 	})
 	if err != nil {
@@ -228,12 +233,16 @@ func (b *Broker) assemble() (err error) {
 		b.authorizer = access.NewChecker(b.cfg.Access, b.logger)
 	}
 	b.server, err = kafka.New(kafka.Config{
-		NodeID: b.cfg.NodeID, Security: b.cfg.security(), BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await, Authorizer: b.authorizer,
-		Replicas: b.replicas, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client, ClusterID: b.client.ClusterID,
+		NodeID: b.cfg.NodeID, Security: b.cfg.security(), BrokerEpoch: b.session.epoch,
+		Image: b.metadata.Image, Await: b.metadata.Await, Authorizer: b.authorizer,
+		Replicas: b.replicas, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic,
+		Controller: b.client, ClusterID: b.client.ClusterID,
 		Transactions: b.transactions, Verifier: b.verifier, Markers: markerWriter, TransactionsTopic: b.cfg.TransactionsTopic,
-		AutoCreateTopics: b.cfg.AutoCreateTopics, AutoCreated: b.cfg.AutoCreated, Static: b.cfg.Topics, Limits: b.cfg.Limits, Series: b.cfg.Series,
+		AutoCreateTopics: b.cfg.AutoCreateTopics, AutoCreated: b.cfg.AutoCreated,
+		Static: b.cfg.Topics, Limits: b.cfg.Limits, Series: b.cfg.Series,
 		Rack: b.cfg.Rack, FollowerReads: b.cfg.FollowerReads, Process: b.cfg.Process,
-		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), ProtectedListener: protected, Logger: b.logger.Named("kafka"),
+		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...),
+		ProtectedListener: protected, Logger: b.logger.Named("kafka"),
 	})
 	if err != nil {
 		return fmt.Errorf("create the Kafka server: %w", err)
@@ -244,12 +253,14 @@ func (b *Broker) assemble() (err error) {
 func (b *Broker) replicaConfig() replica.Config {
 	plainBytesMax := plainBytesFor(b.cfg.MemoryLimit)
 	return replica.Config{
-		NodeID: b.cfg.NodeID, Directories: b.replicaDirectories(), BrokerEpoch: b.session.epoch, Listener: b.cfg.InterBroker, Dial: b.cfg.Dial,
+		NodeID: b.cfg.NodeID, Directories: b.replicaDirectories(),
+		BrokerEpoch: b.session.epoch, Listener: b.cfg.InterBroker, Dial: b.cfg.Dial,
 		Alter: b.client.AlterPartitions, Trusted: b.metadata.Trusted, LagMax: b.cfg.LagMax, FetchWaitMax: b.cfg.FetchWaitMax,
 		CheckpointInterval: b.cfg.CheckpointInterval, RetentionInterval: b.cfg.RetentionInterval, Static: b.cfg.Topics,
 		FetchMemory: BudgetsFor(b.cfg.MemoryLimit).Replication, PlainBytesMax: plainBytesMax,
 		CleanInterval: b.cfg.CleanInterval, CleanMemory: b.cfg.CleanMemory, CleanBytesPerSecond: b.cfg.CleanBytesPerSecond,
-		StrayAge: b.cfg.StrayAge, StrayFreeBytesMin: b.cfg.StrayFreeBytesMin, Past: b.releasePast, InventoryChanged: b.reports.nudge,
+		StrayAge: b.cfg.StrayAge, StrayFreeBytesMin: b.cfg.StrayFreeBytesMin,
+		Past: b.releasePast, InventoryChanged: b.reports.nudge,
 		Security:  b.cfg.interBrokerSecurity(),
 		Misplaced: b.assigner.nudge,
 		Journal:   b.cfg.Journal,
@@ -291,7 +302,8 @@ func (b *Broker) newSession() *session {
 	return &session{
 		controller: b.client, nodeID: b.cfg.NodeID, logger: b.logger.Named("session"), registration: b.registration,
 		applied: b.metadata.Applied, controllerEpoch: b.metadata.ControllerEpoch, fixedInterval: b.cfg.HeartbeatInterval,
-		registrationTimeout: b.cfg.RegistrationTimeout, poke: make(chan struct{}, 1), stopped: make(chan struct{}), leaving: make(chan struct{}),
+		registrationTimeout: b.cfg.RegistrationTimeout, poke: make(chan struct{}, 1),
+		stopped: make(chan struct{}), leaving: make(chan struct{}),
 		life: lifecycle.New(), granted: defaultSessionTimeout, outages: b.outages,
 		registered: func(brokerEpoch int64) {
 			b.warnOnError("cannot write the boot mark; a crash will be treated as a power failure",

@@ -15,16 +15,19 @@ import (
 func (b *Broker) assembleCoordinators() *txn.MarkerWriter {
 	budgets, logger := BudgetsFor(b.cfg.MemoryLimit), b.logger.Named("txn")
 	b.groups = group.New(group.Config{
-		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: b.cfg.Groups, Static: b.cfg.Topics, CommitTimeout: b.cfg.CommitTimeout,
+		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: b.cfg.Groups,
+		Static: b.cfg.Topics, CommitTimeout: b.cfg.CommitTimeout,
 		MemberBytesMax: budgets.Groups, Logger: b.logger.Named("group"),
 	})
 	peers := txn.Peers{
-		NodeID: b.cfg.NodeID, Listener: b.cfg.InterBroker, Dial: b.cfg.Dial, Security: b.cfg.interBrokerSecurity(), Image: b.metadata.Image, Logger: logger,
+		NodeID: b.cfg.NodeID, Listener: b.cfg.InterBroker, Dial: b.cfg.Dial,
+		Security: b.cfg.interBrokerSecurity(), Image: b.metadata.Image, Logger: logger,
 	}
 	writer := &txn.MarkerWriter{Replicas: b.replicas, Groups: b.groups}
 	b.markers = txn.NewMarkerSender(peers, writer)
 	b.transactions = txn.New(txn.Config{
-		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: b.cfg.Transactions, BytesMax: budgets.Transactions, SendMarkers: b.markers.Send, Logger: logger,
+		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: b.cfg.Transactions,
+		BytesMax: budgets.Transactions, SendMarkers: b.markers.Send, Logger: logger,
 		NextProducerID: func(ctx context.Context) (int64, error) { return b.server.NextProducerID(ctx) },
 	})
 	b.verifier = txn.NewVerifier(peers, b.transactions.Verify)

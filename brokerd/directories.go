@@ -90,7 +90,8 @@ func (b *Broker) watchDirectories(ctx context.Context) error {
 			defer timer.Stop()
 		case f := <-late:
 			if b.registeredWith(f.ID) {
-				return fmt.Errorf("could not report a failed log directory to the controller within %s: %w", b.cfg.DirectoryFailureTimeout, f.Err)
+				return fmt.Errorf("could not report a failed log directory to the controller within %s: %w",
+					b.cfg.DirectoryFailureTimeout, f.Err)
 			}
 		}
 	}

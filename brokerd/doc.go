@@ -1,6 +1,6 @@
 // Package brokerd assembles a broker from the metadata follower, the replica manager, the group coordinator, the Kafka
-// server and the session with the controller. It reaches the quorum only through quorum/client. docs/internals/goroutines.md lists
-// its goroutines.
+// server and the session with the controller. It reaches the quorum only through quorum/client.
+// docs/internals/goroutines.md lists its goroutines.
 //
 // A broker goes through these steps:
 //

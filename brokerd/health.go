@@ -100,7 +100,8 @@ func (b *Broker) fetchFailures(img *fsm.Image) (list []*quorumv1.FetchFailure) {
 	for _, f := range b.replicas.FetchFailures() {
 		out := &quorumv1.FetchFailure{
 			LeaderId: f.Leader, Step: f.Step, Error: healthText(f.Err), Failure: client.DialFailureOf(f.Err),
-			DurationMs: time.Since(f.Since).Milliseconds(), Partitions: int32(f.Partitions), Topic: f.Topic, PartitionId: f.Partition,
+			DurationMs: time.Since(f.Since).Milliseconds(),
+			Partitions: int32(f.Partitions), Topic: f.Topic, PartitionId: f.Partition,
 		}
 		if leader, ok := img.Broker(f.Leader); ok {
 			if l, ok := leader.Listener(b.cfg.InterBroker); ok {
@@ -126,7 +127,8 @@ func (b *Broker) failedReplicas(img *fsm.Image) (list []*quorumv1.FailedReplica)
 	for id, err := range b.replicas.FailedReplicas() {
 		if topic, ok := img.Topic(id.Topic); ok {
 			denied := errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
-			list = append(list, &quorumv1.FailedReplica{Topic: topic.Name(), PartitionId: id.Partition, Error: healthText(err), Denied: denied})
+			list = append(list,
+				&quorumv1.FailedReplica{Topic: topic.Name(), PartitionId: id.Partition, Error: healthText(err), Denied: denied})
 		}
 	}
 	slices.SortFunc(list, func(a, b *quorumv1.FailedReplica) int {
@@ -146,7 +148,8 @@ func shortText(s string) string {
 // shorten cuts the lists of a report until it fits. It keeps the directories that have a problem.
 func shorten(h *quorumv1.BrokerHealth) *quorumv1.BrokerHealth {
 	slices.SortStableFunc(h.Directories, func(a, b *quorumv1.DirectoryHealth) int {
-		return cmp.Or(cmp.Compare(b.GetState(), a.GetState()), cmp.Compare(len(b.GetLargestTopics()), len(a.GetLargestTopics())))
+		return cmp.Or(cmp.Compare(b.GetState(), a.GetState()),
+			cmp.Compare(len(b.GetLargestTopics()), len(a.GetLargestTopics())))
 	})
 	for _, d := range h.Directories {
 		d.Path, d.Error = shortText(d.GetPath()), shortText(d.GetError())
@@ -161,7 +164,8 @@ func shorten(h *quorumv1.BrokerHealth) *quorumv1.BrokerHealth {
 		}
 	}
 	for n := healthItemsMax; ; n /= 2 {
-		h.FetchFailures, h.GivenUp, h.FailedReplicas = atMost(h.FetchFailures, n), atMost(h.GivenUp, n), atMost(h.FailedReplicas, n)
+		h.FetchFailures, h.GivenUp, h.FailedReplicas = atMost(h.FetchFailures,
+			n), atMost(h.GivenUp, n), atMost(h.FailedReplicas, n)
 		h.Directories, h.Certificates = atMost(h.Directories, 4*n), atMost(h.Certificates, n)
 		h.OldTransactions = atMost(h.OldTransactions, n)
 		if n == 0 || proto.Size(h) <= client.HealthBytesMax {
@@ -187,7 +191,8 @@ func (b *Broker) directoryHealth() (list []*quorumv1.DirectoryHealth) {
 		list = append(list, describeDirectory(d))
 	}
 	if holder == nil && waiting >= hungAfter {
-		list = append(list, describeDirectory(replica.DirectoryHealth{Directory: replica.Directory{Path: b.cfg.MetadataDir}, Waiting: waiting}))
+		list = append(list,
+			describeDirectory(replica.DirectoryHealth{Directory: replica.Directory{Path: b.cfg.MetadataDir}, Waiting: waiting}))
 	}
 	return list
 }
@@ -195,7 +200,8 @@ func (b *Broker) directoryHealth() (list []*quorumv1.DirectoryHealth) {
 func describeDirectory(d replica.DirectoryHealth) *quorumv1.DirectoryHealth {
 	out := &quorumv1.DirectoryHealth{
 		Path: d.Path, State: quorumv1.DirectoryState_DIRECTORY_STATE_OK,
-		FreeBytes: d.FreeBytes, TotalBytes: d.TotalBytes, ReserveBytes: d.ReserveBytes, JournalDamage: d.JournalDamage, NoJournal: d.NoJournal,
+		FreeBytes: d.FreeBytes, TotalBytes: d.TotalBytes, ReserveBytes: d.ReserveBytes,
+		JournalDamage: d.JournalDamage, NoJournal: d.NoJournal,
 	}
 	if !d.ID.IsZero() {
 		out.DirectoryId = d.ID.Bytes()
@@ -239,7 +245,8 @@ func (b *Broker) refusingStates(img *fsm.Image) (list []refusal.Event) {
 		if missing, err := l.Security.SASL.SigningKeys(); missing && err != nil {
 			add("no signing keys for OAUTHBEARER, so every token is refused", fix, "listener", l.Name, "error", err)
 		} else if err != nil {
-			add("cannot refresh the signing keys for OAUTHBEARER, so tokens with a new key are refused", fix, "listener", l.Name, "error", err)
+			add("cannot refresh the signing keys for OAUTHBEARER, so tokens with a new key are refused",
+				fix, "listener", l.Name, "error", err)
 		}
 	}
 	for _, topic := range b.server.MissingInternalTopics(img) {
@@ -260,7 +267,8 @@ func (b *Broker) refusingStates(img *fsm.Image) (list []refusal.Event) {
 	stats := b.transactions.Stats()
 	if stats.IDBytes > stats.IDBytesMax-stats.IDBytesMax/10 {
 		add("transactional ids use over 90% of their memory; when it is full, producers with a new id cannot start",
-			"lower transactional.id.expiration.ms and restart the brokers, or give them more memory", "used", stats.IDBytes, "limit", stats.IDBytesMax)
+			"lower transactional.id.expiration.ms and restart the brokers, or give them more memory",
+			"used", stats.IDBytes, "limit", stats.IDBytesMax)
 	}
 	if len(stats.Blocked) > 0 {
 		add("a transactional id is blocked, because its last record is malformed",
@@ -277,8 +285,8 @@ const (
 	abortGrace = time.Minute
 )
 
-// watchTransactions keeps the oldest open transactions ready for the health report, until ctx is done. The report cannot
-// read them itself, because that takes the mutexes of partitions.
+// watchTransactions keeps the oldest open transactions ready for the health report, until ctx is done. The report
+// cannot read them itself, because that takes the mutexes of partitions.
 func (b *Broker) watchTransactions(ctx context.Context) {
 	for sleep.For(ctx, healthInterval) {
 		open := atMost(b.replicas.OpenTransactions(), healthItemsMax)

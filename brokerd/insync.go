@@ -14,8 +14,8 @@ import (
 // reassignment is still adding, because the partition does not depend on it yet.
 func CheckInSync(img *fsm.Image, id int32) error { return checkInSync(img, id, new(fsm.PartitionID)) }
 
-// checkInSync checks the partition obstacle first, and stores a new obstacle there. So a replica that needs hours to catch
-// up does not make each change of the metadata visit all partitions.
+// checkInSync checks the partition obstacle first, and stores a new obstacle there. So a replica that needs hours to
+// catch up does not make each change of the metadata visit all partitions.
 func checkInSync(img *fsm.Image, id int32, obstacle *fsm.PartitionID) error {
 	switch b, ok := img.Broker(id); {
 	case !ok:
@@ -39,11 +39,13 @@ func checkInSync(img *fsm.Image, id int32, obstacle *fsm.PartitionID) error {
 
 func checkReplicaInSync(img *fsm.Image, id int32, partition fsm.PartitionID) error {
 	p, _ := img.Partition(partition)
-	if p.Leader == fsm.NoLeader || slices.Contains(p.ISR, id) || slices.Contains(p.Adding, id) || !slices.Contains(p.Replicas, id) {
+	if p.Leader == fsm.NoLeader || slices.Contains(p.ISR, id) ||
+		slices.Contains(p.Adding, id) || !slices.Contains(p.Replicas, id) {
 		return nil
 	}
 	topic, _ := img.Topic(partition.Topic)
-	return fmt.Errorf("broker %d is not in the ISR of %s-%d, which broker %d leads", id, topic.Name(), partition.Partition, p.Leader)
+	return fmt.Errorf("broker %d is not in the ISR of %s-%d, which broker %d leads",
+		id, topic.Name(), partition.Partition, p.Leader)
 }
 
 // watchInSync records the first time that this process is in sync. A replica that lags later does not change the

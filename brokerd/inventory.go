@@ -136,7 +136,8 @@ func (r *reporter) report(ctx context.Context) (pending bool, wait time.Duration
 		return true, reportRetry
 	}
 	r.last = now
-	r.logger.Debug("inventory reported", "replicas", len(list), "broker_epoch", now.brokerEpoch, "controller_epoch", now.controllerEpoch, "metadata_offset", now.img.AppliedOffset())
+	r.logger.Debug("inventory reported", "replicas", len(list), "broker_epoch", now.brokerEpoch,
+		"controller_epoch", now.controllerEpoch, "metadata_offset", now.img.AppliedOffset())
 	return false, reportPause
 }
 

@@ -25,7 +25,9 @@ type fakeInventoryClient struct {
 	hang    chan struct{}
 }
 
-func (c *fakeInventoryClient) ReportInventory(ctx context.Context, _ int32, _, _ int64, replicas []*controllerv1.ReplicaInventory) error {
+func (c *fakeInventoryClient) ReportInventory(
+	ctx context.Context, _ int32, _, _ int64, replicas []*controllerv1.ReplicaInventory,
+) error {
 	if c.hang != nil {
 		select {
 		case <-c.hang:
@@ -104,7 +106,9 @@ func claimedImage(t *testing.T, epoch int64) *fsm.Image {
 	img := registeredImage(t)
 	res := fsm.Apply(img, fsm.Entry{ControllerEpoch: epoch, Envelope: &metadatav1.Envelope{
 		Format: 1, ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(), Batches: []*metadatav1.Batch{{
-			TimeMs: 1, RequestId: fsm.UUID{5}.Bytes(), Cause: &metadatav1.Cause{Principal: "controller", RequestKind: "Claim"}, Reason: &metadatav1.Reason{Code: "claim", Text: "a test"},
+			TimeMs: 1, RequestId: fsm.UUID{5}.Bytes(), Cause: &metadatav1.Cause{
+				Principal: "controller", RequestKind: "Claim",
+			}, Reason: &metadatav1.Reason{Code: "claim", Text: "a test"},
 			Records: []*metadatav1.Record{{Kind: &metadatav1.Record_ControllerClaimed{ControllerClaimed: &metadatav1.ControllerClaimed{
 				NodeId: 101, DirectoryId: fsm.UUID{6}.Bytes(), IncarnationId: fsm.UUID{7}.Bytes(), Nonce: fsm.UUID{8}.Bytes(),
 			}}}},

@@ -10,15 +10,21 @@ import (
 // The metrics of consumer lag. Those that begin with kafka_ have the names and labels of kafka_exporter.
 var (
 	groupLag = describe("kafka_consumergroup_lag",
-		"High watermark minus the committed offset, as in kafka-consumer-groups.sh. It is absent while it is unknown.", "consumergroup", "topic", "partition")
-	groupOffset  = describe("kafka_consumergroup_current_offset", "Offset that a group has committed.", "consumergroup", "topic", "partition")
-	groupMembers = describe("kafka_consumergroup_members", "Members of a group that has committed offsets.", "consumergroup")
-	groupLagSum  = describe("kafka_consumergroup_lag_sum",
-		"Lag of a group in all partitions of a topic, in records. It is absent while the lag of one partition is unknown.", "consumergroup", "topic")
+		"High watermark minus the committed offset, as in kafka-consumer-groups.sh. It is absent while it is unknown.",
+		"consumergroup", "topic", "partition")
+	groupOffset = describe("kafka_consumergroup_current_offset", "Offset that a group has committed.",
+		"consumergroup", "topic", "partition")
+	groupMembers = describe("kafka_consumergroup_members", "Members of a group that has committed offsets.",
+		"consumergroup")
+	groupLagSum = describe("kafka_consumergroup_lag_sum",
+		"Lag of a group in all partitions of a topic, in records. It is absent while the lag of one partition is unknown.",
+		"consumergroup", "topic")
 	groupLagSeconds = describe("skiff_consumergroup_lag_seconds",
-		"Age of the oldest record that a group has not committed, by its timestamp, or 0. It is absent while it is unknown.", "consumergroup", "topic")
+		"Age of the oldest record that a group has not committed, by its timestamp, or 0. It is absent while it is unknown.",
+		"consumergroup", "topic")
 	groupLagUnknown = describe("skiff_consumergroup_lag_unknown_partitions",
-		"Partitions in which the lag of a group is unknown, because they have no leader or it did not respond.", "consumergroup", "topic")
+		"Partitions in which the lag of a group is unknown, because they have no leader or it did not respond.",
+		"consumergroup", "topic")
 )
 
 func (out sink) lag(report lag.Report) {

@@ -76,7 +76,8 @@ func plainBytesFor(memory int64) int {
 
 // logMemory logs the budgets, which explain why a broker with little memory delays or rejects large requests.
 func (c *Config) logMemory() {
-	c.Logger.Info("memory budgets", "limit", c.MemoryLimit, "requests", c.Limits.InFlightBytesMax, "responses", c.Limits.AnswerBytesMax,
+	c.Logger.Info("memory budgets",
+		"limit", c.MemoryLimit, "requests", c.Limits.InFlightBytesMax, "responses", c.Limits.AnswerBytesMax,
 		"groups", BudgetsFor(c.MemoryLimit).Groups, "transactions", BudgetsFor(c.MemoryLimit).Transactions,
 		"compaction", c.CleanMemory, "largest_request", c.Limits.RequestBytesMax, "connections", c.Limits.ConnectionsMax)
 }

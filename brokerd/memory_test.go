@@ -32,7 +32,8 @@ func TestLimitsOfABrokerFollowItsMemory(t *testing.T) {
 	small.Limits.RequestBytesMax = 100 << 20
 	small = small.withDefaults()
 	b := BudgetsFor(108 << 20)
-	if l := small.Limits; l.InFlightBytesMax != b.Requests || l.AnswerBytesMax != b.Answers || int64(l.RequestBytesMax) != b.Requests ||
+	l := small.Limits
+	if l.InFlightBytesMax != b.Requests || l.AnswerBytesMax != b.Answers || int64(l.RequestBytesMax) != b.Requests ||
 		int64(l.FetchBytesMax) != b.Answers/4 || small.CleanMemory != b.Cleaner {
 		t.Errorf("limits of a container of 108 MiB are %+v, compaction takes %d", l, small.CleanMemory)
 	}

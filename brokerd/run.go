@@ -69,7 +69,8 @@ func (b *Broker) start(ctx context.Context) *running {
 	r.reporting.Go(func() { b.lag.Run(sessionCtx) })
 	r.reporting.Go(func() { b.assigner.run(sessionCtx) })
 	r.reporting.Go(func() { report(b.watchDirectories(sessionCtx)) })
-	b.logger.Info("broker started", "broker", b.cfg.NodeID, "incarnation", b.incarnation, "directories", len(b.directories.Online()),
+	b.logger.Info("broker started",
+		"broker", b.cfg.NodeID, "incarnation", b.incarnation, "directories", len(b.directories.Online()),
 		"address", b.bound[0].Addr().String(), "metadata_offset", b.metadata.Applied(), "clean", b.lastStop.CleanEpoch >= 0,
 		"intact", b.lastStop.IntactSince != logdir.UnknownEpoch)
 	return r
@@ -240,7 +241,8 @@ func (b *Broker) handleClaim(d *fsm.Delta, img *fsm.Image) {
 
 // adoptCommand returns the dry-run command to suggest to the operator.
 func (b *Broker) adoptCommand() string {
-	return fmt.Sprintf("skiff broker adopt --data-dir %s --controllers %s --dry-run", strings.Join(b.cfg.Dirs, " --data-dir "), strings.Join(b.cfg.Controllers, ","))
+	return fmt.Sprintf("skiff broker adopt --data-dir %s --controllers %s --dry-run",
+		strings.Join(b.cfg.Dirs, " --data-dir "), strings.Join(b.cfg.Controllers, ","))
 }
 
 // refuseMetadata converts the metadata errors that a restart cannot fix into a refusal.
@@ -256,11 +258,15 @@ func (b *Broker) refuseMetadata(err error) error {
 	case errors.As(err, &foreign):
 		return &exit.Error{Code: exit.CodeRefused, Cause: foreign.Error(), Fix: foreignFix, Err: err}
 	case errors.As(err, &cluster):
-		return &exit.Error{Code: exit.CodeRefused, Cause: cluster.Error(), Fix: "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", Err: err}
+		return &exit.Error{
+			Code: exit.CodeRefused, Cause: cluster.Error(),
+			Fix: "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", Err: err,
+		}
 	case errors.Is(err, metadata.ErrUnsupportedVersion):
 		return exit.Refused("start the newer version again", "%w", err)
 	case client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID:
-		return exit.Refused("correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", "%w", err)
+		return exit.Refused("correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster",
+			"%w", err)
 	case client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND:
 		return exit.Refused(foreignFix, "the quorum does not continue this broker's metadata: %w", err)
 	case errors.As(err, &disk):
@@ -277,6 +283,7 @@ func (b *Broker) warnOfOverriddenMinISR(img *fsm.Image) {
 	configured, effective := b.cfg.Topics.MinInSyncReplicas(), topicconfig.ServerNumber(img, b.cfg.Topics, key)
 	if _, given := b.cfg.Topics[key]; given && int64(configured) != effective {
 		b.logger.Warn("min.insync.replicas in the configuration has no effect, because the metadata overrides it",
-			"configured", configured, "effective", effective, "fix", fmt.Sprintf("skiff config set cluster %s=%d", key, configured))
+			"configured", configured, "effective", effective, "fix", fmt.Sprintf("skiff config set cluster %s=%d",
+				key, configured))
 	}
 }

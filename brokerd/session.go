@@ -100,7 +100,8 @@ func (s *session) update(event func(lifecycle.Life) lifecycle.Life) {
 		s.epochChanged()
 	}
 	if before.State != after.State {
-		s.logger.Info("broker state changed", "from", before.State.String(), "to", after.State.String(), "broker_epoch", after.Epoch, "metadata_offset", s.applied())
+		s.logger.Info("broker state changed", "from", before.State.String(),
+			"to", after.State.String(), "broker_epoch", after.Epoch, "metadata_offset", s.applied())
 		if after.State == lifecycle.StateShuttingDown {
 			close(s.stopped)
 		}
@@ -169,7 +170,8 @@ func (s *session) run(ctx context.Context) error {
 		}
 		worked, err := s.runStream(ctx)
 		if err != nil && ctx.Err() == nil {
-			limited.WarnKind(client.CodeOf(err).String(), "heartbeat stream to the controller failed; reconnecting", "error", err)
+			limited.WarnKind(client.CodeOf(err).String(),
+				"heartbeat stream to the controller failed; reconnecting", "error", err)
 			if worked {
 				sleep.For(ctx, sessionReopen)
 			} else {
@@ -244,9 +246,12 @@ func (s *session) classifyError(err error, deadline time.Time) (final error, ret
 		return exit.Refused("stop the other process, or give this one its own node.id, log.dirs and advertised.listeners",
 			"broker %d conflicts with a running broker: %w", s.nodeID, err), false
 	case code == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID:
-		return exit.Refused("correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", "%w", err), false
-	case code == controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION, code == controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION:
-		return exit.Refused("resolve the cause above, then restart the broker", "the controller refuses broker %d: %w", s.nodeID, err), false
+		return exit.Refused("correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster",
+			"%w", err), false
+	case code == controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
+		code == controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION:
+		return exit.Refused("resolve the cause above, then restart the broker", "the controller refuses broker %d: %w",
+			s.nodeID, err), false
 	default:
 		return nil, true
 	}
@@ -385,8 +390,10 @@ func (d *heartbeatStream) send() error {
 	offline, cordoned := d.s.outages()
 	unwritable, hung := d.s.unwritable()
 	err := d.stream.Send(&controllerv1.SessionRequest{
-		BrokerId: d.s.nodeID, BrokerEpoch: l.Epoch, MetadataOffset: d.s.applied(), SessionTimeoutMs: d.s.timeout().Milliseconds(),
-		WantFence: says.WantFence, WantShutDown: says.WantShutDown, Sequence: d.sequence, UnwritableDirectories: unwritable, DiskHung: hung,
+		BrokerId: d.s.nodeID, BrokerEpoch: l.Epoch, MetadataOffset: d.s.applied(),
+		SessionTimeoutMs: d.s.timeout().Milliseconds(),
+		WantFence:        says.WantFence, WantShutDown: says.WantShutDown,
+		Sequence: d.sequence, UnwritableDirectories: unwritable, DiskHung: hung,
 		OfflineDirectories: offline, CordonedDirectories: cordoned, ClockAheadMs: d.clockAheadMs,
 	})
 	if err != nil {

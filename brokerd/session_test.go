@@ -53,7 +53,9 @@ func (d *fakeController) OpenSession(ctx context.Context) (client.Session, error
 	if d.refusal != nil {
 		return nil, d.refusal
 	}
-	return &fakeControllerStream{fakeController: d, ctx: ctx, n: d.opened.Add(1), out: make(chan *controllerv1.SessionResponse, 100)}, nil
+	return &fakeControllerStream{
+		fakeController: d, ctx: ctx, n: d.opened.Add(1), out: make(chan *controllerv1.SessionResponse, 100),
+	}, nil
 }
 
 type fakeControllerStream struct {
@@ -98,13 +100,18 @@ func converse(t *testing.T, d *fakeController, during func(*session)) error {
 		d.outages = func() (offline, cordoned [][]byte) { return nil, nil }
 	}
 	s := &session{
-		controller: d, nodeID: 1, logger: hclog.New(&hclog.LoggerOptions{Output: &d.log}), applied: func() int64 { return 5 }, controllerEpoch: d.known.Load,
+		controller: d, nodeID: 1, logger: hclog.New(&hclog.LoggerOptions{Output: &d.log}),
+		applied: func() int64 { return 5 }, controllerEpoch: d.known.Load,
 		registration: func(context.Context) (*controllerv1.RegisterRequest, error) {
 			return &controllerv1.RegisterRequest{}, nil
 		},
-		registrationTimeout: 10 * time.Second, poke: make(chan struct{}, 1), stopped: make(chan struct{}), leaving: make(chan struct{}),
-		life: lifecycle.New(), granted: defaultSessionTimeout, epochChanged: func() {}, registered: func(int64) {}, outages: d.outages,
-		renewed: func(replica.Heartbeat) {}, unwritable: func() ([][]byte, bool) { return nil, false }, answered: func(*controllerv1.SessionResponse) {},
+		registrationTimeout: 10 * time.Second, poke: make(chan struct{}, 1),
+		stopped: make(chan struct{}), leaving: make(chan struct{}),
+		life: lifecycle.New(), granted: defaultSessionTimeout,
+		epochChanged: func() {}, registered: func(int64) {}, outages: d.outages,
+		renewed: func(replica.Heartbeat) {}, unwritable: func() ([][]byte, bool) {
+			return nil, false
+		}, answered: func(*controllerv1.SessionResponse) {},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -131,7 +138,9 @@ func TestHeartbeatsComeSixTimesASession(t *testing.T) {
 func TestHeartbeatsFollowTheTimeoutInTheResponse(t *testing.T) {
 	for opening, first := range map[time.Duration]int64{0: 6000, time.Minute: 9000} {
 		synctest.Test(t, func(t *testing.T) {
-			d := &fakeController{opening: func() { time.Sleep(opening) }, answer: func(int64, *controllerv1.SessionRequest) *controllerv1.SessionResponse {
+			d := &fakeController{opening: func() {
+				time.Sleep(opening)
+			}, answer: func(int64, *controllerv1.SessionRequest) *controllerv1.SessionResponse {
 				return &controllerv1.SessionResponse{IsCaughtUp: true, SessionTimeoutMs: 600}
 			}}
 			err := converse(t, d, func(*session) { time.Sleep(opening + 6*time.Second) })
@@ -290,7 +299,8 @@ func TestRegistrationSucceedsOnceTheIDIsFree(t *testing.T) {
 			return &controllerv1.RegisterResponse{BrokerEpoch: 7, SessionTimeoutMs: 6000}, nil
 		}}
 		epoch := int64(-1)
-		if err := converse(t, d, func(s *session) { time.Sleep(9 * time.Second); epoch = s.epoch() }); err != nil || epoch != 7 {
+		err := converse(t, d, func(s *session) { time.Sleep(9 * time.Second); epoch = s.epoch() })
+		if err != nil || epoch != 7 {
 			t.Fatalf("epoch %d, %v", epoch, err)
 		}
 	})
@@ -339,7 +349,8 @@ func TestAConflictAfterAQuorumOutageIsRetried(t *testing.T) {
 			return &controllerv1.RegisterResponse{BrokerEpoch: 7, SessionTimeoutMs: 6000}, nil
 		}}
 		var epoch int64
-		if err := converse(t, d, func(s *session) { time.Sleep(2 * time.Minute); epoch = s.epoch() }); err != nil || epoch != 7 {
+		err := converse(t, d, func(s *session) { time.Sleep(2 * time.Minute); epoch = s.epoch() })
+		if err != nil || epoch != 7 {
 			t.Fatalf("broker epoch %d, error %v", epoch, err)
 		}
 	})

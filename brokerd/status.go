@@ -44,7 +44,8 @@ type Status struct {
 	CutOff bool
 	// Outdated is true while a hung disk blocks the metadata, and the broker sends its clients away.
 	Outdated bool
-	// OutOfSync is empty once this process has been in all its ISRs and has had its signing keys. Until then it gives the reason.
+	// OutOfSync is empty once this process has been in all its ISRs and has had its signing keys.
+	// Until then it gives the reason.
 	OutOfSync string
 	// Exposed names the listeners that have no TLS and that other hosts can reach.
 	Exposed []string
@@ -55,7 +56,8 @@ func (b *Broker) Status() Status {
 	life := b.session.state()
 	s := Status{
 		NodeID: b.cfg.NodeID, ClusterID: b.client.ClusterID(), BrokerEpoch: life.Epoch, State: life.State, Fenced: true,
-		Image: b.metadata.AppliedImage(), Applied: b.metadata.Applied(), Replicas: b.replicas.Stats(), Kafka: b.server.Stats(), Groups: b.groups.Stats(),
+		Image: b.metadata.AppliedImage(), Applied: b.metadata.Applied(),
+		Replicas: b.replicas.Stats(), Kafka: b.server.Stats(), Groups: b.groups.Stats(),
 		Transactions: b.transactions.Stats(),
 	}
 	if s.Image != nil {

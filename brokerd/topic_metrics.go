@@ -13,13 +13,20 @@ import (
 
 // Metrics by topic. Those that begin with kafka_topic_ have the names and labels of kafka_exporter.
 var (
-	topicBytesIn    = describe("skiff_broker_topic_bytes_in_total", "Record bytes accepted from producers, by topic.", "topic")
-	topicMessagesIn = describe("skiff_broker_topic_messages_in_total", "Records accepted from producers, by topic.", "topic")
-	topicBytesOut   = describe("skiff_broker_topic_bytes_out_total", "Record bytes returned to consumers, by topic.", "topic")
-	logSize         = describe("kafka_log_log_size", "Size of a replica's log in bytes, by topic and partition.", "topic", "partition")
-	topicPartitions = describe("kafka_topic_partitions", "Number of partitions of a topic. The leader of partition 0 reports it.", "topic")
-	logEnd          = describe("kafka_topic_partition_current_offset", "High watermark of a partition that this broker leads.", "topic", "partition")
-	logStart        = describe("kafka_topic_partition_oldest_offset", "Log start offset of a partition that this broker leads.", "topic", "partition")
+	topicBytesIn = describe("skiff_broker_topic_bytes_in_total", "Record bytes accepted from producers, by topic.",
+		"topic")
+	topicMessagesIn = describe("skiff_broker_topic_messages_in_total", "Records accepted from producers, by topic.",
+		"topic")
+	topicBytesOut = describe("skiff_broker_topic_bytes_out_total", "Record bytes returned to consumers, by topic.",
+		"topic")
+	logSize = describe("kafka_log_log_size", "Size of a replica's log in bytes, by topic and partition.",
+		"topic", "partition")
+	topicPartitions = describe("kafka_topic_partitions",
+		"Number of partitions of a topic. The leader of partition 0 reports it.", "topic")
+	logEnd = describe("kafka_topic_partition_current_offset",
+		"High watermark of a partition that this broker leads.", "topic", "partition")
+	logStart = describe("kafka_topic_partition_oldest_offset",
+		"Log start offset of a partition that this broker leads.", "topic", "partition")
 
 	topicsOverLimit = describe("skiff_broker_metrics_topics_over_limit",
 		"Topics that have no series of their own because of admin.metrics.topics.max, by family: traffic, log (sizes and offsets) or lag.", "family")
@@ -47,8 +54,8 @@ type topicSize struct {
 	byPartition map[int32]int64
 }
 
-// sizesOf sums by name. Two logs can briefly share one while a topic is re-created, and a duplicate series would fail the
-// whole scrape.
+// sizesOf sums by name. Two logs can briefly share one while a topic is re-created, and a duplicate series would fail
+// the whole scrape.
 func sizesOf(dirs []replica.LogDir) map[string]*topicSize {
 	sizes := map[string]*topicSize{}
 	for _, dir := range dirs {
@@ -69,7 +76,8 @@ func sizesOf(dirs []replica.LogDir) map[string]*topicSize {
 func (c *Collector) chooseTopics(sizes map[string]*topicSize) map[string]series.Detail {
 	candidates := make([]series.Candidate[string], 0, len(sizes))
 	for name, t := range sizes {
-		candidates = append(candidates, series.Candidate[string]{Key: name, Partitions: len(t.byPartition), Idle: t.total == 0})
+		candidates = append(candidates,
+			series.Candidate[string]{Key: name, Partitions: len(t.byPartition), Idle: t.total == 0})
 	}
 	slices.SortFunc(candidates, func(a, b series.Candidate[string]) int {
 		return cmp.Or(cmp.Compare(sizes[b.Key].total, sizes[a.Key].total), cmp.Compare(a.Key, b.Key))

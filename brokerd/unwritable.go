@@ -7,8 +7,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// A broker reports a fault until the disk has worked for some time. That time doubles if the fault returns, because each
-// return stops the writes of its partitions for fsm.UnwritableGrace.
+// A broker reports a fault until the disk has worked for some time. That time doubles if the fault returns, because
+// each return stops the writes of its partitions for fsm.UnwritableGrace.
 const (
 	recoveryTimeMin = 3 * time.Second
 	recoveryTimeMax = 5 * time.Minute
@@ -77,7 +77,8 @@ func (b *Broker) unwritable() (directories [][]byte, hung bool) {
 		}
 	}
 	if longest >= hungAfter && f.hung.since.IsZero() {
-		b.logger.Warn("a disk hangs; reporting all log directories as unwritable", "waiting", longest.Round(time.Second), "fix", "run `skiff doctor`")
+		b.logger.Warn("a disk hangs; reporting all log directories as unwritable",
+			"waiting", longest.Round(time.Second), "fix", "run `skiff doctor`")
 	}
 	if f.hung.update(longest >= hungAfter, now) {
 		return online, true
@@ -96,12 +97,14 @@ func (b *Broker) checkOutdated(resp *controllerv1.SessionResponse) {
 	if b.metadata.Applied() >= f.awaited {
 		f.awaited, f.awaitedSince = resp.GetMetadataOffset(), now
 	}
-	if now.Sub(f.awaitedSince) < metadataStallMax || !f.hung.pastGrace(now.Add(metadataStallMax)) || !resp.GetMayBeReplaced() {
+	if now.Sub(f.awaitedSince) < metadataStallMax ||
+		!f.hung.pastGrace(now.Add(metadataStallMax)) || !resp.GetMayBeReplaced() {
 		return
 	}
 	was := b.replicas.Outdated()
 	if b.replicas.MarkOutdated(resp.GetMetadataOffset()); !was && b.replicas.Outdated() {
-		b.logger.Warn("a hung disk blocks the metadata; sending clients to other brokers", "metadata_offset", b.metadata.Applied())
+		b.logger.Warn("a hung disk blocks the metadata; sending clients to other brokers",
+			"metadata_offset", b.metadata.Applied())
 		b.server.CloseConnections()
 	}
 }

@@ -66,7 +66,8 @@ func fileSystemID(bootID, device string) string {
 	return bootID + "/" + device
 }
 
-// report sends the directories and the sizes that changed. If the controller lacks earlier requests, it sends all sizes.
+// report sends the directories and the sizes that changed.
+// If the controller lacks earlier requests, it sends all sizes.
 func (r *usageReporter) report(ctx context.Context, brokerEpoch int64, dirs []*controllerv1.DirectoryUsage, sizes []replica.LogSize) error {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()

@@ -17,8 +17,8 @@ import (
 // witnessInterval is the time between two reports, and the time without a controller after which they start.
 const witnessInterval = time.Second
 
-// witness records the last commit that the quorum announced. If the quorum loses its disks, `skiff quorum recover` needs
-// that to find the best copy and to report what is missing. It is safe for concurrent use.
+// witness records the last commit that the quorum announced. If the quorum loses its disks, `skiff quorum recover`
+// needs that to find the best copy and to report what is missing. It is safe for concurrent use.
 type witness struct {
 	mu sync.Mutex
 	// mu guards the following.

@@ -197,7 +197,8 @@ func ACLNumber(enumeration, word string) (int32, bool) {
 // String returns the entry in words, for example "allow User:alice from * to read topic prefixed foo".
 func (a ACL) String() string {
 	return fmt.Sprintf("%s %s from %s to %s %s %s %s", aclWord(aclPermissions, a.Permission), a.Principal, a.Host,
-		aclWord(aclOperations, a.Operation), aclWord(aclResourceTypes, a.ResourceType), aclWord(aclPatternTypes, a.PatternType), a.ResourceName)
+		aclWord(aclOperations, a.Operation), aclWord(aclResourceTypes,
+			a.ResourceType), aclWord(aclPatternTypes, a.PatternType), a.ResourceName)
 }
 
 // ACLSet is the ACLs of an image. Holding it does not keep the rest of the image in memory. The zero value is empty.

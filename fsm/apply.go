@@ -210,10 +210,12 @@ func checkFeed(img *Image, e Entry, claims bool) *Mismatch {
 		return m
 	}
 	if e.FirstOffset != img.nextOffset {
-		return &Mismatch{Check: "first_metadata_offset", Want: strconv.FormatInt(img.nextOffset, 10), Got: strconv.FormatInt(e.FirstOffset, 10)}
+		return &Mismatch{Check: "first_metadata_offset", Want: strconv.FormatInt(img.nextOffset,
+			10), Got: strconv.FormatInt(e.FirstOffset, 10)}
 	}
 	if e.ControllerEpoch < img.controllerEpoch || (!claims && e.ControllerEpoch != img.controllerEpoch) {
-		return &Mismatch{Check: "controller_epoch", Want: strconv.FormatInt(img.controllerEpoch, 10), Got: strconv.FormatInt(e.ControllerEpoch, 10)}
+		return &Mismatch{Check: "controller_epoch", Want: strconv.FormatInt(img.controllerEpoch,
+			10), Got: strconv.FormatInt(e.ControllerEpoch, 10)}
 	}
 	return nil
 }

@@ -52,7 +52,8 @@ func BenchmarkApply(b *testing.B) {
 // BenchmarkApplyMillion is BenchmarkApply with a million partitions. It also reports their heap size.
 func BenchmarkApplyMillion(b *testing.B) {
 	for _, shape := range []struct{ topics, partitions, brokers int }{{10_000, 100, 12}, {100_000, 10, 12}, {1_000, 1_000, 100}} {
-		b.Run(fmt.Sprintf("topics=%d/partitions=%d/brokers=%d", shape.topics, shape.partitions, shape.brokers), func(b *testing.B) {
+		b.Run(fmt.Sprintf("topics=%d/partitions=%d/brokers=%d",
+			shape.topics, shape.partitions, shape.brokers), func(b *testing.B) {
 			before := heapBytes()
 			img := bigImage(b, shape.topics, shape.partitions, shape.brokers)
 			perPartition := float64(heapBytes()-before) / float64(img.NumPartitions())

@@ -140,7 +140,9 @@ func TestPartitionsAtTheirBounds(t *testing.T) {
 	w := newWorld(t)
 	w.claim(101, 1)
 	w.addBroker(0)
-	if r := w.apply(w.entry(topicRecord("t", uuid(10)), partitionWith(func(p *metadatav1.Partition) { p.Replicas, p.Isr = replicas, replicas[:1] }))); r.Outcome != Broken {
+	if r := w.apply(w.entry(topicRecord("t", uuid(10)), partitionWith(func(p *metadatav1.Partition) {
+		p.Replicas, p.Isr = replicas, replicas[:1]
+	}))); r.Outcome != Broken {
 		t.Errorf("%d replicas: %v", len(replicas), r.Outcome)
 	}
 	w.fold(topicRecord("t", uuid(10)),
@@ -198,7 +200,8 @@ func TestConfigsAtTheirBounds(t *testing.T) {
 
 func TestAncestorsSurviveASnapshot(t *testing.T) {
 	img, err := Genesis(&metadatav1.LineageStarted{
-		ClusterId: testCluster, Lineage: LineageID{Number: 2, UUID: uuid(2)}.Proto(), NextMetadataOffset: 2 << 44, EpochBase: 3 << 20,
+		ClusterId: testCluster, Lineage: LineageID{Number: 2, UUID: uuid(2)}.Proto(),
+		NextMetadataOffset: 2 << 44, EpochBase: 3 << 20,
 		Ancestors: []*metadatav1.LineageAncestor{{Uuid: uuid(1).Bytes(), ForkOffset: 77}},
 	})
 	if err != nil {

@@ -210,7 +210,8 @@ func ListenersFromProto(list []*metadatav1.Listener) ([]Listener, error) {
 func ListenersProto(list []Listener) []*metadatav1.Listener {
 	var out []*metadatav1.Listener
 	for _, l := range list {
-		out = append(out, &metadatav1.Listener{Name: l.Name, Host: l.Host, Port: uint32(l.Port), SecurityProtocol: l.SecurityProtocol})
+		out = append(out,
+			&metadatav1.Listener{Name: l.Name, Host: l.Host, Port: uint32(l.Port), SecurityProtocol: l.SecurityProtocol})
 	}
 	return out
 }

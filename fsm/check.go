@@ -102,7 +102,8 @@ func checkBrokerEpoch(img *Image, b *Broker) *Violation {
 		return violation(19, brokerName(b.ID), "broker epoch -1 is valid only for a fenced broker after a restore")
 	}
 	if b.Epoch < VoidEpoch || b.Epoch >= img.nextOffset {
-		return violation(19, brokerName(b.ID), "broker epoch %d is not below the next metadata offset %d", b.Epoch, img.nextOffset)
+		return violation(19, brokerName(b.ID), "broker epoch %d is not below the next metadata offset %d",
+			b.Epoch, img.nextOffset)
 	}
 	return nil
 }
@@ -214,9 +215,11 @@ func checkIndex(img *Image) *Violation {
 
 func (x *index) compare(got *index) *Violation {
 	const object = "index"
-	if x.partitions != got.partitions || x.numLeaderless != got.numLeaderless || x.numImbalanced != got.numImbalanced || x.numAwaiting != got.numAwaiting {
+	if x.partitions != got.partitions || x.numLeaderless != got.numLeaderless ||
+		x.numImbalanced != got.numImbalanced || x.numAwaiting != got.numAwaiting {
 		return violation(11, object, "%d partitions, %d leaderless, %d imbalanced, %d awaiting, want %d, %d, %d, %d",
-			got.partitions, got.numLeaderless, got.numImbalanced, got.numAwaiting, x.partitions, x.numLeaderless, x.numImbalanced, x.numAwaiting)
+			got.partitions, got.numLeaderless, got.numImbalanced, got.numAwaiting,
+			x.partitions, x.numLeaderless, x.numImbalanced, x.numAwaiting)
 	}
 	if key, same := sameTopics(x.awaiting, got.awaiting, equal); !same {
 		return violation(11, object, "topic %s has a wrong count of partitions that await inventories", key)
@@ -280,7 +283,8 @@ func sameTopics[V any](a, b topicMap[V], same func(V, V) bool) (UUID, bool) {
 func checkImageDigest(img *Image) *Violation {
 	objects := img.sumObjects()
 	if objects != img.objects {
-		return violation(1, "digest", "recomputed object hashes add up to %s, but the image has %s", objects.digest(), img.objects.digest())
+		return violation(1, "digest", "recomputed object hashes add up to %s, but the image has %s",
+			objects.digest(), img.objects.digest())
 	}
 	if want := objects.add(img.guard.sum()).digest(); want != img.digest {
 		return violation(1, "digest", "recomputed value is %s, but the image has %s", want, img.digest)

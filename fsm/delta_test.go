@@ -96,7 +96,10 @@ func oneRecord(tb reporter, w *world, kind string) []record {
 		"BalanceMark":              {"mark kind=1 broker=2"},
 		"ClearElr":                 {"change topic=10 isr=1 elr=2", "clear-elr topic=t"},
 	}
-	for added, line := range map[string]string{"AccessControlEntry": "remove-acl id=1", "UserScramCredential": "remove-scram user=ann", "DelegationToken": "remove-token id=t"} {
+	for added, line := range map[string]string{
+		"AccessControlEntry":  "remove-acl id=1",
+		"UserScramCredential": "remove-scram user=ann", "DelegationToken": "remove-token id=t",
+	} {
 		lines["Remove"+added] = append(lines[added], line)
 	}
 	var records []record
@@ -173,7 +176,10 @@ func TestSlotRoundTrip(t *testing.T) {
 		replicas := []int32{7, 3, 1<<31 - 1, 0}[:size]
 		for _, isr := range arrangements(replicas) {
 			for _, leader := range append(slices.Clone(isr), NoLeader) {
-				p := Partition{Replicas: replicas, ISR: isr, Leader: leader, LeaderEpoch: 1<<31 - 1, PartitionEpoch: 5, Recovering: n%2 == 0, AwaitingInventory: n%3 == 0}
+				p := Partition{
+					Replicas: replicas, ISR: isr, Leader: leader, LeaderEpoch: 1<<31 - 1,
+					PartitionEpoch: 5, Recovering: n%2 == 0, AwaitingInventory: n%3 == 0,
+				}
 				s, fits := packSlot(&p)
 				if !fits {
 					t.Fatalf("%s does not fit", p)

@@ -32,20 +32,23 @@ func (d Denial) String() string {
 	if d.SuccessorKey == "" {
 		return d.Name
 	}
-	return fmt.Sprintf("%s, except %s and certificates issued after %s", d.Name, d.SuccessorKey, time.UnixMilli(d.SuccessorNotBeforeMs).UTC().Format(time.RFC3339))
+	return fmt.Sprintf("%s, except %s and certificates issued after %s",
+		d.Name, d.SuccessorKey, time.UnixMilli(d.SuccessorNotBeforeMs).UTC().Format(time.RFC3339))
 }
 
 // Record converts the denial to a metadata record.
 func (d Denial) Record() *metadatav1.DeniedCertificate {
 	return &metadatav1.DeniedCertificate{
-		Name: d.Name, Reason: d.Reason, TimeMs: d.TimeMs, SuccessorKey: d.SuccessorKey, SuccessorNotBeforeMs: d.SuccessorNotBeforeMs,
+		Name: d.Name, Reason: d.Reason, TimeMs: d.TimeMs,
+		SuccessorKey: d.SuccessorKey, SuccessorNotBeforeMs: d.SuccessorNotBeforeMs,
 	}
 }
 
 // DenialFromRecord converts a record. It fails if the fold would reject the record.
 func DenialFromRecord(r *metadatav1.DeniedCertificate) (Denial, error) {
 	d := Denial{
-		Name: r.GetName(), Reason: r.GetReason(), TimeMs: r.GetTimeMs(), SuccessorKey: r.GetSuccessorKey(), SuccessorNotBeforeMs: r.GetSuccessorNotBeforeMs(),
+		Name: r.GetName(), Reason: r.GetReason(), TimeMs: r.GetTimeMs(),
+		SuccessorKey: r.GetSuccessorKey(), SuccessorNotBeforeMs: r.GetSuccessorNotBeforeMs(),
 	}
 	switch {
 	case max(len(d.Reason), len(d.SuccessorKey)) > maxStringBytes:

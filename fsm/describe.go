@@ -9,7 +9,8 @@ import (
 // builds.
 func Describe(img *Image) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "cluster %s lineage %s next offset %d epoch base %d\n", img.clusterID, img.lineage.ID, img.nextOffset, img.epochBase)
+	fmt.Fprintf(&b, "cluster %s lineage %s next offset %d epoch base %d\n",
+		img.clusterID, img.lineage.ID, img.nextOffset, img.epochBase)
 	for _, a := range img.lineage.Ancestors {
 		fmt.Fprintf(&b, "ancestor %s forked at %d\n", a.UUID, a.ForkOffset)
 	}
@@ -26,7 +27,8 @@ func Describe(img *Image) string {
 		fmt.Fprintf(&b, "voter %d %s\n", v.ID, v)
 	}
 	for broker := range img.Brokers() {
-		fmt.Fprintf(&b, "broker %d epoch %d %s%s%s%s\n", broker.ID, broker.Epoch, broker.state(), describeRack(broker), describeListeners(broker.Listeners), describeCordonsAndHold(broker))
+		fmt.Fprintf(&b, "broker %d epoch %d %s%s%s%s\n", broker.ID, broker.Epoch, broker.state(),
+			describeRack(broker), describeListeners(broker.Listeners), describeCordonsAndHold(broker))
 	}
 	for m := range sortedValues(img.marks) {
 		fmt.Fprintf(&b, "mark %s %s\n", m.MarkKey, m.word())
@@ -55,7 +57,8 @@ func Describe(img *Image) string {
 // String formats the election and its late inventories on one line.
 func (e *RecoveryElection) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "leader %d epoch %d log end %d/%d missing %v", e.Leader, e.LeaderEpoch, e.LastLeaderEpoch, e.LogEndOffset, e.Missing)
+	fmt.Fprintf(&b, "leader %d epoch %d log end %d/%d missing %v",
+		e.Leader, e.LeaderEpoch, e.LastLeaderEpoch, e.LogEndOffset, e.Missing)
 	for _, l := range e.Late {
 		fmt.Fprintf(&b, " late %d with %d..%d/%d", l.Broker, l.LogStartOffset, l.LastLeaderEpoch, l.LogEndOffset)
 	}
@@ -65,7 +68,8 @@ func (e *RecoveryElection) String() string {
 // String formats the partition on one line. It omits optional fields that are empty.
 func (p Partition) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "leader %d epoch %d/%d replicas %v isr %v", p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.ISR)
+	fmt.Fprintf(&b, "leader %d epoch %d/%d replicas %v isr %v",
+		p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.ISR)
 	for _, l := range []struct {
 		name string
 		ids  []int32

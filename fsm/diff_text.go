@@ -251,8 +251,10 @@ func (p *Partition) words() words {
 		return nil
 	}
 	return words{
-		{"leader", leaderWord(p.Leader)}, {"leader epoch", strconv.Itoa(int(p.LeaderEpoch))}, {"partition epoch", strconv.Itoa(int(p.PartitionEpoch))},
-		{"replicas", listWords(p.Replicas)}, {"isr", listWords(p.ISR)}, {"adding", listWords(p.Adding)}, {"removing", listWords(p.Removing)},
+		{"leader", leaderWord(p.Leader)}, {"leader epoch", strconv.Itoa(int(p.LeaderEpoch))},
+		{"partition epoch", strconv.Itoa(int(p.PartitionEpoch))},
+		{"replicas", listWords(p.Replicas)}, {"isr", listWords(p.ISR)},
+		{"adding", listWords(p.Adding)}, {"removing", listWords(p.Removing)},
 		{"elr", listWords(p.ELR)}, {"last known elr", listWords(p.LastKnownELR)}, {"directories", listWords(p.Directories)},
 		{"recovering", flagWord(p.Recovering)}, {"awaiting inventory", flagWord(p.AwaitingInventory)},
 		{"unclean epoch", epochWord(p.UncleanEpoch)},

@@ -10,7 +10,8 @@ import (
 func TestDigestIsFixed(t *testing.T) {
 	const want = "f8ded8a429a6b19aa78f111940306831"
 	if got := soundImage(t).Digest().String(); got != want {
-		t.Errorf("the digest of a fixed image is %s, want %s: a node of this build would raise an alarm at every other", got, want)
+		t.Errorf("the digest of a fixed image is %s, want %s: a node of this build would raise an alarm at every other",
+			got, want)
 	}
 }
 
@@ -155,7 +156,8 @@ func guards(add func(string, sum)) {
 func TestGenesisRefuses(t *testing.T) {
 	good := func() *metadatav1.LineageStarted {
 		return &metadatav1.LineageStarted{
-			ClusterId: testCluster, Lineage: LineageID{Number: 3, UUID: uuid(1)}.Proto(), NextMetadataOffset: 3 << 44, EpochBase: 4 << 20,
+			ClusterId: testCluster, Lineage: LineageID{Number: 3, UUID: uuid(1)}.Proto(),
+			NextMetadataOffset: 3 << 44, EpochBase: 4 << 20,
 			Ancestors: []*metadatav1.LineageAncestor{{Uuid: uuid(7).Bytes(), ForkOffset: 9}},
 		}
 	}
@@ -164,10 +166,12 @@ func TestGenesisRefuses(t *testing.T) {
 		t.Fatal(err, Check(img))
 	}
 	old := LineageID{Number: 1, UUID: uuid(7)}
-	if !img.Lineage().Descends(old) || img.Lineage().Descends(img.Lineage().ID) || img.Lineage().Descends(LineageID{Number: 1, UUID: uuid(8)}) {
+	if !img.Lineage().Descends(old) || img.Lineage().Descends(img.Lineage().ID) ||
+		img.Lineage().Descends(LineageID{Number: 1, UUID: uuid(8)}) {
 		t.Fatal("descent is wrong")
 	}
-	if img.AppliedOffset() != 3<<44-1 || img.EpochBase() != 4<<20 || img.ControllerEpoch() != 0 || img.ClaimOffset() != -1 {
+	if img.AppliedOffset() != 3<<44-1 || img.EpochBase() != 4<<20 ||
+		img.ControllerEpoch() != 0 || img.ClaimOffset() != -1 {
 		t.Fatal(Describe(img))
 	}
 	for what, spoil := range map[string]func(*metadatav1.LineageStarted){

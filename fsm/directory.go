@@ -83,7 +83,8 @@ func (p *Partition) DirectoryOf(broker int32) UUID {
 
 // checkRestrictions checks the invariants of CordonedDirectories, UnwritableDirectories and Hold.
 func (b *Broker) checkRestrictions() error {
-	if err := errors.Join(b.checkSubset("cordoned", b.CordonedDirectories), b.checkSubset("unwritable", b.UnwritableDirectories)); err != nil {
+	if err := errors.Join(b.checkSubset("cordoned", b.CordonedDirectories),
+		b.checkSubset("unwritable", b.UnwritableDirectories)); err != nil {
 		return err
 	}
 	switch b.Hold {

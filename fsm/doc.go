@@ -25,8 +25,8 @@
 // writer of a snapshot. No input may cause a panic: a committed entry is replayed at every start, so a panic would keep
 // all nodes down.
 //
-// The package maintains the invariants I1 to I3 and I5 to I11 of docs/internals/invariants.md. A fold checks the objects that it
-// changes, and [Check] checks a whole image.
+// The package maintains the invariants I1 to I3 and I5 to I11 of docs/internals/invariants.md. A fold checks the
+// objects that it changes, and [Check] checks a whole image.
 //
 // # Where to look
 //

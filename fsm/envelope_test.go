@@ -146,7 +146,8 @@ func TestApplyWithoutDecoding(t *testing.T) {
 		"record, no kind": {Format: EnvelopeFormat, Batches: []*metadatav1.Batch{{Records: []record{{}}}}},
 	} {
 		for _, step := range []func(*Image, Entry) Result{Apply, Follow} {
-			if r := step(w.img, Entry{Envelope: env, ControllerEpoch: 1}); r.Outcome != Broken || r.Err == nil || r.Image != w.img {
+			r := step(w.img, Entry{Envelope: env, ControllerEpoch: 1})
+			if r.Outcome != Broken || r.Err == nil || r.Image != w.img {
 				t.Errorf("%s: %v %v", name, r.Outcome, r.Err)
 			}
 		}

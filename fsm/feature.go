@@ -197,8 +197,8 @@ func (f *fold) clearEdited(e *topicEdit) error {
 	return nil
 }
 
-// FirstLevel is the level of [FeatureVersion] of the first release. It needs no FeatureLevel record. Lower levels belong
-// to development builds, and no release reads their data.
+// FirstLevel is the level of [FeatureVersion] of the first release. It needs no FeatureLevel record. Lower levels
+// belong to development builds, and no release reads their data.
 const FirstLevel int32 = 4
 
 // These are variables only so that package leveltest can make up a next level. No released program changes them.
@@ -214,7 +214,8 @@ var (
 )
 
 // ErrDevelopmentBuild is returned for data from before [FirstLevel]. The text continues a sentence about the data.
-var ErrDevelopmentBuild = errors.New("was written by a development build from before the first release, and this build cannot read it")
+var ErrDevelopmentBuild = errors.New(
+	"was written by a development build from before the first release, and this build cannot read it")
 
 // DevelopmentBuildFix is the next step after [ErrDevelopmentBuild].
 const DevelopmentBuildFix = "use the build that wrote it, or create a new cluster in empty directories"

@@ -25,11 +25,13 @@ func (f *fold) registerBroker(r *metadatav1.RegisterBroker) error {
 	old, _ := f.img.brokers.Get(b.ID)
 	if old != nil && old.IncarnationID == b.IncarnationID && old.Epoch != VoidEpoch {
 		if b.Epoch != old.Epoch || b.Fenced != old.Fenced || b.InControlledShutdown != old.InControlledShutdown {
-			return violation(19, brokerName(b.ID), "repeated registration has epoch=%d fenced=%t shutdown=%t, want the current epoch=%d fenced=%t shutdown=%t",
+			return violation(19, brokerName(b.ID),
+				"repeated registration has epoch=%d fenced=%t shutdown=%t, want the current epoch=%d fenced=%t shutdown=%t",
 				b.Epoch, b.Fenced, b.InControlledShutdown, old.Epoch, old.Fenced, old.InControlledShutdown)
 		}
 	} else if b.Epoch != f.img.nextOffset || !b.Fenced || b.InControlledShutdown {
-		return violation(19, brokerName(b.ID), "a new registration must have epoch=%d fenced=true shutdown=false, got epoch=%d fenced=%t shutdown=%t",
+		return violation(19, brokerName(b.ID),
+			"a new registration must have epoch=%d fenced=true shutdown=false, got epoch=%d fenced=%t shutdown=%t",
 			f.img.nextOffset, b.Epoch, b.Fenced, b.InControlledShutdown)
 	}
 	f.setBroker(b.ID, b)
@@ -169,14 +171,16 @@ func (f *fold) controllerRegistered(r *metadatav1.ControllerRegistered) error {
 // changes, so the guard drops any entry of the previous claim that comes later.
 func (f *fold) controllerClaimed(r *metadatav1.ControllerClaimed) error {
 	if !f.claimAllowed {
-		return violation(2, "claim", "ControllerClaimed must be the only record of an envelope without epoch, offsets and digest")
+		return violation(2,
+			"claim", "ControllerClaimed must be the only record of an envelope without epoch, offsets and digest")
 	}
 	claim, err := claimFromRecord(r)
 	if err != nil {
 		return violation(0, "claim", "%v", err)
 	}
 	if f.controllerEpoch < f.img.controllerEpoch || f.controllerEpoch <= f.img.epochBase {
-		return violation(6, "claim", "controller epoch %d must be at least %d and above the epoch base %d", f.controllerEpoch, f.img.controllerEpoch, f.img.epochBase)
+		return violation(6, "claim", "controller epoch %d must be at least %d and above the epoch base %d",
+			f.controllerEpoch, f.img.controllerEpoch, f.img.epochBase)
 	}
 	f.img.claim = claim
 	f.img.claimOffset = f.img.nextOffset

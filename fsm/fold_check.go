@@ -94,7 +94,8 @@ func checkFencing(unfenced func(int32) bool, p *Partition, object partitionName)
 	}
 	for _, id := range p.ISR {
 		if !unfenced(id) {
-			return violation(7, object.String(), "fenced broker %d is in ISR %v with leader %d and ELR %v", id, p.ISR, p.Leader, p.ELR)
+			return violation(7, object.String(), "fenced broker %d is in ISR %v with leader %d and ELR %v",
+				id, p.ISR, p.Leader, p.ELR)
 		}
 	}
 	return nil

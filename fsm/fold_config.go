@@ -13,7 +13,8 @@ func (f *fold) config(r *metadatav1.Config) error {
 		return violation(0, object, "%v", err)
 	}
 	if r.GetKey() == "" || len(r.GetKey()) > maxStringBytes || len(r.GetValue()) > maxStringBytes {
-		return violation(0, object, "key is empty or too long (%d bytes), or value is too long (%d bytes); the limit is %d", len(r.GetKey()), len(r.GetValue()), maxStringBytes)
+		return violation(0, object, "key is empty or too long (%d bytes), or value is too long (%d bytes); the limit is %d",
+			len(r.GetKey()), len(r.GetValue()), maxStringBytes)
 	}
 	if resource.Type == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
 		if _, ok := f.img.names.Get(resource.Name); !ok {
@@ -53,7 +54,8 @@ func (f *fold) producerIds(r *metadatav1.ProducerIDs) error {
 		return err
 	}
 	if r.GetNextProducerId() <= f.img.nextProducerID {
-		return violation(6, "producer ids", "next producer id %d must be greater than %d", r.GetNextProducerId(), f.img.nextProducerID)
+		return violation(6, "producer ids", "next producer id %d must be greater than %d",
+			r.GetNextProducerId(), f.img.nextProducerID)
 	}
 	f.img.nextProducerID = r.GetNextProducerId()
 	f.delta.ProducerIDs = true

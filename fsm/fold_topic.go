@@ -165,7 +165,8 @@ func (f *fold) partitionChange(r *metadatav1.PartitionChange) error {
 	if r.GetPartitionId() < 0 || r.GetPartitionId() >= e.after.count {
 		return violation(0, object.String(), "does not exist")
 	}
-	c, at := e.owned(int(r.GetPartitionId()/chunkPartitions)), int(r.GetPartitionId()%chunkPartitions) // copy first, so that the read hits the CPU cache
+	// copy first, so that the read hits the CPU cache
+	c, at := e.owned(int(r.GetPartitionId()/chunkPartitions)), int(r.GetPartitionId()%chunkPartitions)
 	old := c.view(at, &f.buf)
 	p, err := old.Changed(r)
 	if err != nil {

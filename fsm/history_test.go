@@ -70,7 +70,9 @@ func (h *history) featureOrQuota() record {
 			Name: fmt.Sprint("feature", h.IntN(2)), Level: int32(h.IntN(3)),
 		}}}
 	}
-	r := &metadatav1.ClientQuota{Key: fmt.Sprint("key", h.IntN(2)), Entity: []*metadatav1.QuotaEntity{{Type: []string{"user", "client-id", "ip"}[h.IntN(3)]}}}
+	r := &metadatav1.ClientQuota{Key: fmt.Sprint("key", h.IntN(2)), Entity: []*metadatav1.QuotaEntity{
+		{Type: []string{"user", "client-id", "ip"}[h.IntN(3)]},
+	}}
 	if h.flip() {
 		r.Entity[0].Name = proto.String(fmt.Sprint("n", h.IntN(2)))
 	}
@@ -112,7 +114,9 @@ func (h *history) brokerRecords() []record {
 		h.next++
 		return append(records, registerRecord(id, h.w.img.NextOffset()+int64(len(records)), h.next))
 	default:
-		return append(records, &metadatav1.Record{Kind: &metadatav1.Record_UnregisterBroker{UnregisterBroker: &metadatav1.UnregisterBroker{BrokerId: id, BrokerEpoch: b.Epoch}}})
+		return append(records, &metadatav1.Record{Kind: &metadatav1.Record_UnregisterBroker{
+			UnregisterBroker: &metadatav1.UnregisterBroker{BrokerId: id, BrokerEpoch: b.Epoch},
+		}})
 	}
 }
 
@@ -248,7 +252,8 @@ func (h *history) configChange() record {
 func (h *history) rest() []record {
 	var records []record
 	if !h.w.img.Confirmed() && h.flip() {
-		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_LineageConfirmed{LineageConfirmed: &metadatav1.LineageConfirmed{}}})
+		records = append(records,
+			&metadatav1.Record{Kind: &metadatav1.Record_LineageConfirmed{LineageConfirmed: &metadatav1.LineageConfirmed{}}})
 	}
 	for b := range h.w.img.Brokers() {
 		if b.Epoch == VoidEpoch {
@@ -311,7 +316,8 @@ func (h *history) change(topic UUID, i int32, p Partition) record {
 		c.AwaitingInventory, c.Isr, c.Leader = proto.Bool(false), &metadatav1.BrokerIDs{Ids: isr[:1]}, proto.Int32(isr[0])
 		c.LeaderEpoch = proto.Int32(p.LeaderEpoch + 1 + int32(h.IntN(5)))
 		h.elected = &metadatav1.RecoveryElected{
-			TopicId: topic.Bytes(), PartitionId: i, Leader: isr[0], LeaderEpoch: c.GetLeaderEpoch(), LogEndOffset: int64(h.IntN(9)),
+			TopicId: topic.Bytes(), PartitionId: i, Leader: isr[0],
+			LeaderEpoch: c.GetLeaderEpoch(), LogEndOffset: int64(h.IntN(9)),
 			Missing: without(p.Replicas, isr[0]),
 		}
 	case len(isr) == 0:

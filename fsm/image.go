@@ -96,7 +96,8 @@ func Genesis(r *metadatav1.LineageStarted) (*Image, error) {
 		return nil, fmt.Errorf("genesis: cluster id: %w", err)
 	}
 	if r.GetNextMetadataOffset() < 1 || r.GetEpochBase() < 0 {
-		return nil, fmt.Errorf("genesis: next metadata offset %d is below 1 or epoch base %d below 0", r.GetNextMetadataOffset(), r.GetEpochBase())
+		return nil, fmt.Errorf("genesis: next metadata offset %d is below 1 or epoch base %d below 0",
+			r.GetNextMetadataOffset(), r.GetEpochBase())
 	}
 	if r.GetUnconfirmed() && len(lineage.Ancestors) == 0 {
 		return nil, errors.New("genesis: an unconfirmed lineage must have an ancestor")

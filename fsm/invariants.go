@@ -25,7 +25,8 @@ func assertResult(old *Image, e Entry, res Result) {
 			old.lineage.ID, old.controllerEpoch, old.nextOffset, now.lineage.ID, now.controllerEpoch, now.nextOffset)
 	}
 	if now.controllerEpoch != e.ControllerEpoch {
-		invariants.Failf(19, "an entry of controller epoch %d was applied in epoch %d", e.ControllerEpoch, now.controllerEpoch)
+		invariants.Failf(19, "an entry of controller epoch %d was applied in epoch %d",
+			e.ControllerEpoch, now.controllerEpoch)
 	}
 	records := 0
 	for _, b := range e.Envelope.GetBatches() {

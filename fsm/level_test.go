@@ -14,9 +14,16 @@ import (
 // No real enum value has a level yet, so this test uses its own table.
 func TestEnumValueAboveTheLevelIsFound(t *testing.T) {
 	const fenced = "metadata.v1.BROKER_HOLD_FENCED"
-	for hold, want := range map[metadatav1.BrokerHold]protoreflect.FullName{metadatav1.BrokerHold_BROKER_HOLD_DRAINED: "", metadatav1.BrokerHold_BROKER_HOLD_FENCED: fenced} {
-		b := &metadatav1.Batch{Records: []record{{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{Hold: hold}}}, topicRecord("a", uuid(1))}}
-		if got := findAbove(b.ProtoReflect(), map[protoreflect.FullName]int32{fenced: FirstLevel + 1}, FirstLevel); got != want {
+	for hold, want := range map[metadatav1.BrokerHold]protoreflect.FullName{
+		metadatav1.BrokerHold_BROKER_HOLD_DRAINED: "", metadatav1.BrokerHold_BROKER_HOLD_FENCED: fenced,
+	} {
+		b := &metadatav1.Batch{
+			Records: []record{{
+				Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{Hold: hold}},
+			}, topicRecord("a", uuid(1))},
+		}
+		got := findAbove(b.ProtoReflect(), map[protoreflect.FullName]int32{fenced: FirstLevel + 1}, FirstLevel)
+		if got != want {
 			t.Errorf("%s: found %q, want %q", hold, got, want)
 		}
 	}
@@ -27,7 +34,8 @@ func TestFirstImageHasTheLevel(t *testing.T) {
 	defer func() { NewestLevel-- }()
 	for level := FirstLevel; level <= NewestLevel; level++ {
 		img, err := Genesis(&metadatav1.LineageStarted{
-			ClusterId: uuid(1).String(), Lineage: LineageID{Number: 1, UUID: uuid(2)}.Proto(), NextMetadataOffset: 1, Level: level,
+			ClusterId: uuid(1).String(), Lineage: LineageID{Number: 1, UUID: uuid(2)}.Proto(),
+			NextMetadataOffset: 1, Level: level,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -40,7 +48,9 @@ func TestFirstImageHasTheLevel(t *testing.T) {
 }
 
 func TestLevelAboveThisBuildDoesNotFold(t *testing.T) {
-	raise := &metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: FeatureVersion, Level: NewestLevel + 1}}}
+	raise := &metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{
+		FeatureLevel: &metadatav1.FeatureLevel{Name: FeatureVersion, Level: NewestLevel + 1},
+	}}
 	_, err := Advance(newWorld(t).img, []*metadatav1.Batch{{Records: []record{raise}}}, 1)
 	if err == nil || !strings.Contains(err.Error(), "but this build supports up to") {
 		t.Errorf("got %v", err)

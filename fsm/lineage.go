@@ -258,8 +258,10 @@ func (g *guard) nextLineage(b LineageParams) (guard, error) {
 	next := max(g.nextOffset, b.KnownNextOffset, int64(number)*lineageOffsets)
 	epochBase := max(g.controllerEpoch, g.epochBase, b.KnownEpoch, int64(number)*lineageEpochs)
 	producerIDs := int64(number-g.lineage.ID.Number) * lineageProducerIDs //nolint:gosec // maxLineageNumber bounds it
-	if next > math.MaxInt64-lineageOffsets || epochBase > math.MaxInt64-2*lineageEpochs || g.nextProducerID > math.MaxInt64-producerIDs {
-		return guard{}, fmt.Errorf("next metadata offset %d, controller epoch %d or next producer id %d would overflow", next, epochBase, g.nextProducerID)
+	if next > math.MaxInt64-lineageOffsets || epochBase > math.MaxInt64-2*lineageEpochs ||
+		g.nextProducerID > math.MaxInt64-producerIDs {
+		return guard{}, fmt.Errorf("next metadata offset %d, controller epoch %d or next producer id %d would overflow",
+			next, epochBase, g.nextProducerID)
 	}
 	return guard{
 		clusterID:       b.ClusterID,
@@ -276,12 +278,15 @@ func (g *guard) nextLineage(b LineageParams) (guard, error) {
 // nextAncestors returns the ancestors of the new lineage: the current ancestors, the current lineage and b.Replaced.
 func (g *guard) nextAncestors(b LineageParams) ([]Ancestor, error) {
 	if n := len(g.lineage.Ancestors) + 1 + len(b.Replaced); n > maxAncestors {
-		return nil, fmt.Errorf("lineage %s has %d ancestors; the restore would make that %d, but the limit is %d", g.lineage.ID, len(g.lineage.Ancestors), n, maxAncestors)
+		return nil, fmt.Errorf("lineage %s has %d ancestors; the restore would make that %d, but the limit is %d",
+			g.lineage.ID, len(g.lineage.Ancestors), n, maxAncestors)
 	}
 	ancestors := append(slices.Clone(g.lineage.Ancestors), Ancestor{UUID: g.lineage.ID.UUID, ForkOffset: g.nextOffset})
 	for _, r := range b.Replaced {
-		if r.UUID.IsZero() || r.UUID == b.UUID || r.ForkOffset < 0 || slices.ContainsFunc(ancestors, func(a Ancestor) bool { return a.UUID == r.UUID }) {
-			return nil, fmt.Errorf("replaced lineage %s (fork offset %d) is invalid or already an ancestor", r.UUID, r.ForkOffset)
+		if r.UUID.IsZero() || r.UUID == b.UUID || r.ForkOffset < 0 ||
+			slices.ContainsFunc(ancestors, func(a Ancestor) bool { return a.UUID == r.UUID }) {
+			return nil, fmt.Errorf("replaced lineage %s (fork offset %d) is invalid or already an ancestor",
+				r.UUID, r.ForkOffset)
 		}
 		ancestors = append(ancestors, r)
 	}
@@ -294,7 +299,8 @@ func (g *guard) nextLineageNumber(b LineageParams) (uint64, error) {
 		number = g.lineage.ID.Number + 1
 	}
 	if number <= g.lineage.ID.Number || number > maxLineageNumber {
-		return 0, fmt.Errorf("lineage number %d must be greater than %d and at most %d", number, g.lineage.ID.Number, maxLineageNumber)
+		return 0, fmt.Errorf("lineage number %d must be greater than %d and at most %d",
+			number, g.lineage.ID.Number, maxLineageNumber)
 	}
 	return number, nil
 }
@@ -330,7 +336,8 @@ func (a *imageBuilder) addRestoredTopic(t *Topic, lineages uint64) error {
 // resetForRestore clears leader, ISR and ELR, and advances the epochs by one step for each of the given lineages.
 func (p *Partition) resetForRestore(lineages uint64) error {
 	if lineages >= math.MaxInt32/partitionEpochs || uint64(max(p.LeaderEpoch, p.PartitionEpoch)) > math.MaxInt32-(lineages+1)*partitionEpochs { //nolint:gosec // epochs are not negative
-		return fmt.Errorf("leader epoch %d or partition epoch %d would overflow in a new lineage", p.LeaderEpoch, p.PartitionEpoch)
+		return fmt.Errorf("leader epoch %d or partition epoch %d would overflow in a new lineage",
+			p.LeaderEpoch, p.PartitionEpoch)
 	}
 	step := int32(lineages) * partitionEpochs //nolint:gosec // bounded above
 	p.LeaderEpoch += step

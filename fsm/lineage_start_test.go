@@ -12,13 +12,16 @@ import (
 func mustOnlyGrow(tb reporter, old, born *Image) {
 	tb.Helper()
 	if born.Lineage().ID.Number <= old.Lineage().ID.Number || born.NextOffset() < old.NextOffset() {
-		tb.Fatalf("I6: lineage %s at %d after %s at %d", born.Lineage().ID, born.NextOffset(), old.Lineage().ID, old.NextOffset())
+		tb.Fatalf("I6: lineage %s at %d after %s at %d",
+			born.Lineage().ID, born.NextOffset(), old.Lineage().ID, old.NextOffset())
 	}
-	if born.EpochBase() < old.ControllerEpoch() || born.EpochBase() < old.EpochBase() || born.ControllerEpoch() != 0 || born.ClaimOffset() != -1 {
+	if born.EpochBase() < old.ControllerEpoch() || born.EpochBase() < old.EpochBase() ||
+		born.ControllerEpoch() != 0 || born.ClaimOffset() != -1 {
 		tb.Fatalf("I6: epoch base %d after controller epoch %d", born.EpochBase(), old.ControllerEpoch())
 	}
 	if born.NextProducerID() <= old.NextProducerID() || !born.Lineage().Descends(old.Lineage().ID) || born.Confirmed() {
-		tb.Fatalf("next producer id %d after %d, lineage %v, confirmed %t", born.NextProducerID(), old.NextProducerID(), born.Lineage(), born.Confirmed())
+		tb.Fatalf("next producer id %d after %d, lineage %v, confirmed %t",
+			born.NextProducerID(), old.NextProducerID(), born.Lineage(), born.Confirmed())
 	}
 	for b := range born.Brokers() {
 		if b.Epoch != VoidEpoch || !b.Fenced {
@@ -29,7 +32,8 @@ func mustOnlyGrow(tb reporter, old, born *Image) {
 		tb.Fatalf("%d of %d partitions await inventories", born.NumAwaiting(), born.NumPartitions())
 	}
 	mustKeep(tb, old, born)
-	if born.NumBrokers() != old.NumBrokers() || born.NumTopics() != old.NumTopics() || born.NumPartitions() != old.NumPartitions() {
+	if born.NumBrokers() != old.NumBrokers() || born.NumTopics() != old.NumTopics() ||
+		born.NumPartitions() != old.NumPartitions() {
 		tb.Fatalf("the restore lost or made up an object")
 	}
 	if born.FirstEpoch() < old.FirstEpoch()+partitionEpochs {
@@ -43,7 +47,8 @@ func mustOnlyGrow(tb reporter, old, born *Image) {
 		for i, p := range t.Partitions() {
 			q, _ := again.Partition(i)
 			if q.LeaderEpoch <= p.LeaderEpoch || q.PartitionEpoch <= p.PartitionEpoch {
-				tb.Fatalf("I9: %s-%d has epochs %d/%d after %d/%d", t.Name(), i, q.LeaderEpoch, q.PartitionEpoch, p.LeaderEpoch, p.PartitionEpoch)
+				tb.Fatalf("I9: %s-%d has epochs %d/%d after %d/%d",
+					t.Name(), i, q.LeaderEpoch, q.PartitionEpoch, p.LeaderEpoch, p.PartitionEpoch)
 			}
 			if q.Leader != NoLeader || len(q.ISR)+len(q.ELR)+len(q.LastKnownELR) != 0 || !q.AwaitingInventory {
 				tb.Fatalf("%s-%d trusts what was before: %s", t.Name(), i, q)
@@ -136,18 +141,22 @@ func TestNextEpochGoesOnInANewLineage(t *testing.T) {
 
 func TestStartLineageCountsOnWitnesses(t *testing.T) {
 	img := soundImage(t)
-	born, err := StartLineage(img, LineageParams{ClusterID: uuid(9).String(), UUID: uuid(8), Number: 7, KnownNextOffset: 7<<44 + 5, KnownEpoch: 8 << 20})
+	born, err := StartLineage(img,
+		LineageParams{ClusterID: uuid(9).String(), UUID: uuid(8), Number: 7, KnownNextOffset: 7<<44 + 5, KnownEpoch: 8 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if born.Lineage().ID.Number != 7 || born.NextOffset() != 7<<44+5 || born.EpochBase() != 9<<20 || born.ClusterID() != uuid(9).String() {
+	if born.Lineage().ID.Number != 7 || born.NextOffset() != 7<<44+5 ||
+		born.EpochBase() != 9<<20 || born.ClusterID() != uuid(9).String() {
 		t.Fatal(Describe(born))
 	}
-	born, err = StartLineage(img, LineageParams{ClusterID: img.ClusterID(), UUID: uuid(8), KnownNextOffset: 5, KnownEpoch: 8})
+	born, err = StartLineage(img,
+		LineageParams{ClusterID: img.ClusterID(), UUID: uuid(8), KnownNextOffset: 5, KnownEpoch: 8})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if born.Lineage().ID.Number != 2 || born.NextOffset() != 2<<44 || born.EpochBase() != 3<<20 || born.NextProducerID() != 1000+1<<32 {
+	if born.Lineage().ID.Number != 2 || born.NextOffset() != 2<<44 ||
+		born.EpochBase() != 3<<20 || born.NextProducerID() != 1000+1<<32 {
 		t.Fatal(Describe(born))
 	}
 	// A second restore of the same snapshot must not reuse the values of the first.
@@ -157,10 +166,12 @@ func TestStartLineageCountsOnWitnesses(t *testing.T) {
 	}
 	p, _ := born.Partition(PartitionID{Topic: uuid(10)})
 	q, _ := again.Partition(PartitionID{Topic: uuid(10)})
-	if again.NextProducerID() != born.NextProducerID()+1<<32 || q.LeaderEpoch != p.LeaderEpoch+1<<16 || q.PartitionEpoch != p.PartitionEpoch+1<<16 {
+	if again.NextProducerID() != born.NextProducerID()+1<<32 ||
+		q.LeaderEpoch != p.LeaderEpoch+1<<16 || q.PartitionEpoch != p.PartitionEpoch+1<<16 {
 		t.Fatalf("%s\n%s", Describe(born), Describe(again))
 	}
-	if a := born.Lineage().Ancestors; len(a) != 1 || a[0].UUID != img.Lineage().ID.UUID || a[0].ForkOffset != img.NextOffset() {
+	a := born.Lineage().Ancestors
+	if len(a) != 1 || a[0].UUID != img.Lineage().ID.UUID || a[0].ForkOffset != img.NextOffset() {
 		t.Fatal(born.Lineage())
 	}
 }

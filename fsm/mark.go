@@ -71,7 +71,8 @@ func (k MarkKey) String() string {
 // Record converts the mark to a metadata record.
 func (m Mark) Record() *metadatav1.Record {
 	r := &metadatav1.BalanceMark{
-		Kind: m.Kind, BrokerId: m.Broker, PartitionId: m.Partition, TimeMs: m.TimeMs, KeepCertificate: m.KeepCertificate, ByOperator: m.ByOperator,
+		Kind: m.Kind, BrokerId: m.Broker, PartitionId: m.Partition, TimeMs: m.TimeMs,
+		KeepCertificate: m.KeepCertificate, ByOperator: m.ByOperator,
 	}
 	if !m.ID.IsZero() {
 		r.Id = m.ID.Bytes()
@@ -134,7 +135,8 @@ var markTable = &table[MarkKey, Mark]{
 }
 
 func compareMarks(a, b MarkKey) int {
-	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Broker, b.Broker), bytes.Compare(a.ID[:], b.ID[:]), cmp.Compare(a.Partition, b.Partition))
+	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Broker, b.Broker),
+		bytes.Compare(a.ID[:], b.ID[:]), cmp.Compare(a.Partition, b.Partition))
 }
 
 func (m Mark) sum() sum {

@@ -22,11 +22,16 @@ func parseMark(f fields) record {
 func TestMarksAreSetReplacedAndDeleted(t *testing.T) {
 	w := newWorld(t)
 	w.claim(101, 1)
-	for _, line := range []string{"kind=3 broker=1", "kind=1 broker=300", "kind=1 broker=2", "kind=1 broker=4", "kind=1 broker=4 time=7", "kind=1 broker=2 time=0"} {
+	for _, line := range []string{
+		"kind=3 broker=1", "kind=1 broker=300", "kind=1 broker=2",
+		"kind=1 broker=4", "kind=1 broker=4 time=7", "kind=1 broker=2 time=0",
+	} {
 		w.fold(parseRecord(t, "mark "+line))
 		mustBeSound(t, w.img)
 	}
-	want := []Mark{{MarkKey: MarkKey{Kind: MarkRemoving, Broker: 4}, TimeMs: 7}, {MarkKey: MarkKey{Kind: MarkRemoving, Broker: 300}, TimeMs: 1000}}
+	want := []Mark{{
+		MarkKey: MarkKey{Kind: MarkRemoving, Broker: 4}, TimeMs: 7,
+	}, {MarkKey: MarkKey{Kind: MarkRemoving, Broker: 300}, TimeMs: 1000}}
 	if got := slices.Collect(throughSnapshot(t, w.img).Marks(MarkRemoving)); !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -34,10 +39,12 @@ func TestMarksAreSetReplacedAndDeleted(t *testing.T) {
 		t.Errorf("wrong marks:\n%+v", slices.Collect(sortedValues(w.img.marks)))
 	}
 	for line, want := range map[string]string{
-		"kind=1 broker=2 time=0": "there is no mark", "kind=6": "unknown", "kind=5": "id", "kind=1 broker=-1": "negative", "kind=2": "id", "kind=1 id=3": "has no id",
+		"kind=1 broker=2 time=0": "there is no mark", "kind=6": "unknown", "kind=5": "id",
+		"kind=1 broker=-1": "negative", "kind=2": "id", "kind=1 id=3": "has no id",
 	} {
 		batch := &metadatav1.Batch{Records: []record{parseRecord(t, "mark "+line)}}
-		if _, _, err := FoldBatches(w.img, []*metadatav1.Batch{batch}, w.img.ControllerEpoch()); err == nil || !strings.Contains(err.Error(), want) {
+		_, _, err := FoldBatches(w.img, []*metadatav1.Batch{batch}, w.img.ControllerEpoch())
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", line, err, want)
 		}
 	}

@@ -98,7 +98,8 @@ func (m *model) change(c *metadatav1.PartitionChange) {
 	if c.Directories != nil {
 		p.Directories = nil // the histories only clear them
 	}
-	if old := m.partitions[id]; p.Recovering && p.Leader != NoLeader && !slices.Contains(slices.Concat(old.ISR, old.ELR), p.Leader) {
+	old := m.partitions[id]
+	if p.Recovering && p.Leader != NoLeader && !slices.Contains(slices.Concat(old.ISR, old.ELR), p.Leader) {
 		p.UncleanEpoch = p.LeaderEpoch
 	}
 	m.partitions[id] = p
@@ -127,7 +128,8 @@ func comparePartitionIDs(a, b PartitionID) int {
 func (m *model) mustMatch(tb reporter, img *Image) {
 	tb.Helper()
 	if img.NumTopics() != len(m.topics) || img.NumPartitions() != len(m.partitions) {
-		tb.Fatalf("%d topics, %d partitions, want %d, %d", img.NumTopics(), img.NumPartitions(), len(m.topics), len(m.partitions))
+		tb.Fatalf("%d topics, %d partitions, want %d, %d",
+			img.NumTopics(), img.NumPartitions(), len(m.topics), len(m.partitions))
 	}
 	for id, want := range m.partitions {
 		if got, ok := img.Partition(id); !ok || !got.equal(&want) {

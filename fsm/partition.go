@@ -128,7 +128,8 @@ func (p *Partition) OnlyOn(broker int32) bool {
 	return slices.Equal(complete, []int32{broker})
 }
 
-// UnderReplicated reports whether a replica is outside the ISR. As in Kafka, one that a reassignment adds does not count.
+// UnderReplicated reports whether a replica is outside the ISR.
+// As in Kafka, one that a reassignment adds does not count.
 func (p *Partition) UnderReplicated() bool {
 	return len(p.ISR) < len(p.Replicas) && slices.ContainsFunc(p.Replicas, func(id int32) bool {
 		return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id)
@@ -168,10 +169,12 @@ func (p *Partition) check(object partitionName) *Violation {
 
 func (p *Partition) checkEpochs(object partitionName) *Violation {
 	if p.LeaderEpoch < 0 || p.PartitionEpoch < 0 {
-		return violation(9, object.String(), "leader epoch %d or partition epoch %d is negative", p.LeaderEpoch, p.PartitionEpoch)
+		return violation(9, object.String(), "leader epoch %d or partition epoch %d is negative",
+			p.LeaderEpoch, p.PartitionEpoch)
 	}
 	if p.UncleanEpoch < 0 || p.UncleanEpoch > p.LeaderEpoch {
-		return violation(9, object.String(), "the latest unclean election has leader epoch %d, want 0 to %d", p.UncleanEpoch, p.LeaderEpoch)
+		return violation(9, object.String(), "the latest unclean election has leader epoch %d, want 0 to %d",
+			p.UncleanEpoch, p.LeaderEpoch)
 	}
 	return nil
 }
@@ -220,7 +223,8 @@ func (p *Partition) checkEligible(object partitionName) *Violation {
 		return violation(8, object.String(), "broker %d is in both ISR %v and ELR %v", id, p.ISR, p.ELR)
 	}
 	if len(p.LastKnownELR) > MaxReplicas {
-		return violation(8, object.String(), "last known ELR has %d brokers, the limit is %d", len(p.LastKnownELR), MaxReplicas)
+		return violation(8, object.String(), "last known ELR has %d brokers, the limit is %d",
+			len(p.LastKnownELR), MaxReplicas)
 	}
 	return nil
 }
@@ -273,8 +277,8 @@ func overlap(a, b []int32) (int32, bool) {
 	return 0, false
 }
 
-// MayRepair reports whether a broker may replace its damaged log with a new copy. All other replicas must be in sync, so
-// that only one is repaired at a time, and they must be at least minISR.
+// MayRepair reports whether a broker may replace its damaged log with a new copy. All other replicas must be in sync,
+// so that only one is repaired at a time, and they must be at least minISR.
 func (p *Partition) MayRepair(broker int32, minISR int) bool {
 	lags := func(id int32) bool { return id != broker && !slices.Contains(p.ISR, id) }
 	return p.Leader >= 0 && len(p.Replicas) > max(minISR, 1) && !slices.ContainsFunc(p.Replicas, lags)
@@ -329,7 +333,8 @@ func (p *Partition) elect(old *Partition, r *metadatav1.PartitionChange) error {
 	p.Leader = r.GetLeader()
 	if r.LeaderEpoch != nil {
 		if !old.AwaitingInventory || p.AwaitingInventory {
-			return fmt.Errorf("leader epoch %d is set, which is allowed only in an election from inventories", r.GetLeaderEpoch())
+			return fmt.Errorf("leader epoch %d is set, which is allowed only in an election from inventories",
+				r.GetLeaderEpoch())
 		}
 		if r.GetLeaderEpoch() <= old.LeaderEpoch {
 			return fmt.Errorf("leader epoch %d must be greater than %d", r.GetLeaderEpoch(), old.LeaderEpoch)
@@ -346,7 +351,8 @@ func (p *Partition) elect(old *Partition, r *metadatav1.PartitionChange) error {
 
 // electedUncleanly reports whether p has a new leader that old did not list as having all committed records.
 func (p *Partition) electedUncleanly(old *Partition) bool {
-	return p.Recovering && p.Leader != NoLeader && !slices.Contains(old.ISR, p.Leader) && !slices.Contains(old.ELR, p.Leader)
+	return p.Recovering && p.Leader != NoLeader &&
+		!slices.Contains(old.ISR, p.Leader) && !slices.Contains(old.ELR, p.Leader)
 }
 
 // replaceLists copies the broker lists that r sets. It reports whether r sets any list.

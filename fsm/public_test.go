@@ -20,7 +20,8 @@ func TestAPublicImageHasNoSecretsAndIsAValidSnapshot(t *testing.T) {
 	if slices.Contains(private(full), 0) || slices.Max(private(public)) > 0 {
 		t.Errorf("the full image has %v private objects, and the public one %v", private(full), private(public))
 	}
-	if public.NumPartitions() != full.NumPartitions() || public.NumBrokers() != full.NumBrokers() || public.NextOffset() != full.NextOffset() {
+	if public.NumPartitions() != full.NumPartitions() ||
+		public.NumBrokers() != full.NumBrokers() || public.NextOffset() != full.NextOffset() {
 		t.Errorf("got\n%s\nwant the brokers and topics of\n%s", Describe(public), Describe(full))
 	}
 }

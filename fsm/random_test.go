@@ -68,7 +68,8 @@ func mustStep(t *rapid.T, old, now *model, before, follower *Image, e Entry, r R
 		t.Fatalf("I1: the follower %v %v %v", f.Outcome, f.Mismatch, f.Err)
 	}
 	if r.Image.NextOffset() <= before.NextOffset() || r.Image.ControllerEpoch() < before.ControllerEpoch() {
-		t.Fatalf("I6: offset %d after %d, controller epoch %d after %d", r.Image.NextOffset(), before.NextOffset(), r.Image.ControllerEpoch(), before.ControllerEpoch())
+		t.Fatalf("I6: offset %d after %d, controller epoch %d after %d",
+			r.Image.NextOffset(), before.NextOffset(), r.Image.ControllerEpoch(), before.ControllerEpoch())
 	}
 	diff := Diff(before, r.Image)
 	for b := int32(0); b < 8; b++ {

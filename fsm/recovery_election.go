@@ -52,7 +52,8 @@ func (e *RecoveryElection) Record(id PartitionID) *metadatav1.RecoveryElected {
 	}
 	for _, l := range e.Late {
 		r.Late = append(r.Late, &metadatav1.LateInventory{
-			BrokerId: l.Broker, LastLeaderEpoch: l.LastLeaderEpoch, LogStartOffset: l.LogStartOffset, LogEndOffset: l.LogEndOffset,
+			BrokerId: l.Broker, LastLeaderEpoch: l.LastLeaderEpoch,
+			LogStartOffset: l.LogStartOffset, LogEndOffset: l.LogEndOffset,
 		})
 	}
 	return r
@@ -69,7 +70,8 @@ func recoveryFromRecord(r *metadatav1.RecoveryElected) (*RecoveryElection, error
 	}
 	for _, l := range r.GetLate() {
 		e.Late = append(e.Late, LateInventory{
-			Broker: l.GetBrokerId(), LastLeaderEpoch: l.GetLastLeaderEpoch(), LogStartOffset: l.GetLogStartOffset(), LogEndOffset: l.GetLogEndOffset(),
+			Broker: l.GetBrokerId(), LastLeaderEpoch: l.GetLastLeaderEpoch(),
+			LogStartOffset: l.GetLogStartOffset(), LogEndOffset: l.GetLogEndOffset(),
 		})
 	}
 	return e, e.check()
@@ -102,7 +104,8 @@ func (e *RecoveryElection) checkLate() error {
 			return errors.New("late inventories are not sorted by broker")
 		}
 		if l.LastLeaderEpoch < -1 || l.LogStartOffset < 0 || l.LogEndOffset < l.LogStartOffset {
-			return fmt.Errorf("invalid late inventory from broker %d: last leader epoch %d, log from %d to %d", l.Broker, l.LastLeaderEpoch, l.LogStartOffset, l.LogEndOffset)
+			return fmt.Errorf("invalid late inventory from broker %d: last leader epoch %d, log from %d to %d",
+				l.Broker, l.LastLeaderEpoch, l.LogStartOffset, l.LogEndOffset)
 		}
 	}
 	return nil
@@ -113,7 +116,8 @@ func (e *RecoveryElection) checkLate() error {
 // The first report of a replica is final. The replica then truncates its log to follow the new leader, so a later
 // report would hide the loss.
 func (e *RecoveryElection) checkExtends(old *RecoveryElection) error {
-	if e.Leader != old.Leader || e.LastLeaderEpoch != old.LastLeaderEpoch || e.LogEndOffset != old.LogEndOffset || !slices.Equal(e.Missing, old.Missing) {
+	if e.Leader != old.Leader || e.LastLeaderEpoch != old.LastLeaderEpoch ||
+		e.LogEndOffset != old.LogEndOffset || !slices.Equal(e.Missing, old.Missing) {
 		return fmt.Errorf("a different election is already recorded for leader epoch %d", old.LeaderEpoch)
 	}
 	if len(e.Late) <= len(old.Late) {
@@ -216,9 +220,12 @@ func (f *fold) recoveryElected(r *metadatav1.RecoveryElected) error {
 			return violation(0, object.String(), "recovery election: %v", err)
 		}
 	case e.Leader != p.Leader || e.LeaderEpoch != p.LeaderEpoch:
-		return violation(9, object.String(), "recovery election has leader %d in epoch %d, but the partition has leader %d in epoch %d", e.Leader, e.LeaderEpoch, p.Leader, p.LeaderEpoch)
+		return violation(9, object.String(),
+			"recovery election has leader %d in epoch %d, but the partition has leader %d in epoch %d",
+			e.Leader, e.LeaderEpoch, p.Leader, p.LeaderEpoch)
 	case subset(e.Missing, p.Replicas) != "":
-		return violation(8, object.String(), "recovery election: missing %v of replicas %v: %s", e.Missing, p.Replicas, subset(e.Missing, p.Replicas))
+		return violation(8, object.String(), "recovery election: missing %v of replicas %v: %s",
+			e.Missing, p.Replicas, subset(e.Missing, p.Replicas))
 	}
 	return recoveryTable.set(f, id, e)
 }

@@ -99,7 +99,8 @@ func TestRepairOfASoundImage(t *testing.T) {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}
-	if _, err := Repair(soundImage(t), "everything"); err == nil || !strings.Contains(err.Error(), `no rule "everything"`) {
+	if _, err := Repair(soundImage(t), "everything"); err == nil ||
+		!strings.Contains(err.Error(), `no rule "everything"`) {
 		t.Fatal(err)
 	}
 }
@@ -121,7 +122,8 @@ func TestRepairPlanSaysWhy(t *testing.T) {
 		t.Fatalf("%+v", plan)
 	}
 	s := plan.Steps[0]
-	if s.Rule != RepairForgetISR || s.Count != len(replicas) || len(s.Violations) != maxRepairExamples || s.Rule.Text() == "" {
+	if s.Rule != RepairForgetISR || s.Count != len(replicas) ||
+		len(s.Violations) != maxRepairExamples || s.Rule.Text() == "" {
 		t.Fatalf("%s of %d: %v", s.Rule, s.Count, s.Violations)
 	}
 	if got := s.Violations[0].Error(); got != "I7: partition t-0: leader 1 is fenced" {

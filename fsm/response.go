@@ -59,8 +59,10 @@ func responseFromRecord(r *metadatav1.RequestAnswered, offset int64) (*StoredRes
 	if err != nil {
 		return nil, err
 	}
-	if r.GetRequestKind() == "" || len(r.GetRequestKind()) > maxStringBytes || len(r.GetAnswer()) > MaxStoredResponseBytes {
-		return nil, fmt.Errorf("invalid size: request kind has %d bytes, response has %d (limit %d)", len(r.GetRequestKind()), len(r.GetAnswer()), MaxStoredResponseBytes)
+	if r.GetRequestKind() == "" || len(r.GetRequestKind()) > maxStringBytes ||
+		len(r.GetAnswer()) > MaxStoredResponseBytes {
+		return nil, fmt.Errorf("invalid size: request kind has %d bytes, response has %d (limit %d)",
+			len(r.GetRequestKind()), len(r.GetAnswer()), MaxStoredResponseBytes)
 	}
 	return &StoredResponse{RequestID: id, Kind: r.GetRequestKind(), Offset: offset, Body: slices.Clone(r.GetAnswer())}, nil
 }
@@ -81,7 +83,8 @@ func (a *StoredResponse) sum() sum {
 // and not by age. Every node then evicts the same response at the same offset, without a clock or another record.
 func (f *fold) requestAnswered(r *metadatav1.RequestAnswered) error {
 	if r.GetMetadataOffset() != 0 {
-		return violation(0, "stored response", "metadata offset %d is set, which is allowed only in a snapshot", r.GetMetadataOffset())
+		return violation(0, "stored response", "metadata offset %d is set, which is allowed only in a snapshot",
+			r.GetMetadataOffset())
 	}
 	a, err := responseFromRecord(r, f.img.nextOffset)
 	if err != nil {

@@ -62,7 +62,8 @@ func TestScale(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "big.snapshot")
 	for _, step := range scaleSteps {
-		out, err := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestScale$", "-test.v", "-scale-step="+step.name+"="+file).CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestScale$",
+			"-test.v", "-scale-step="+step.name+"="+file).CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", step.name, err, out)
 		}

@@ -96,7 +96,8 @@ func (img *Image) ScramCredential(id ScramID) (ScramCredential, bool) { return i
 // Record converts the credential to a metadata record, including its secrets.
 func (c ScramCredential) Record() *metadatav1.UserScramCredential {
 	return &metadatav1.UserScramCredential{
-		Name: c.User, Mechanism: int32(c.Mechanism), Salt: []byte(c.Salt), StoredKey: []byte(c.StoredKey), ServerKey: []byte(c.ServerKey),
+		Name: c.User, Mechanism: int32(c.Mechanism), Salt: []byte(c.Salt),
+		StoredKey: []byte(c.StoredKey), ServerKey: []byte(c.ServerKey),
 		Iterations: c.Iterations,
 	}
 }

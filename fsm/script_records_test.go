@@ -158,7 +158,8 @@ func parseRecord(tb reporter, line string) record {
 		}}}
 	case "controller":
 		return &metadatav1.Record{Kind: &metadatav1.Record_ControllerRegistered{ControllerRegistered: &metadatav1.ControllerRegistered{
-			NodeId: f.int32("node", 0), DirectoryId: f.uuid("node"), IncarnationId: f.uuid("incarnation"), Listeners: f.listeners("listeners"),
+			NodeId: f.int32("node",
+				0), DirectoryId: f.uuid("node"), IncarnationId: f.uuid("incarnation"), Listeners: f.listeners("listeners"),
 		}}}
 	case "voter":
 		return parseVoter(f)
@@ -173,14 +174,17 @@ func parseRecord(tb reporter, line string) record {
 	case "recovery-elected":
 		return parseRecovery(f)
 	case "feature":
-		return &metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: f.text("name", ""), Level: f.int32("level", 0)}}}
+		return &metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{
+			FeatureLevel: &metadatav1.FeatureLevel{Name: f.text("name", ""), Level: f.int32("level", 0)},
+		}}
 	case "clear-elr":
 		return &metadatav1.Record{Kind: &metadatav1.Record_ClearElr{ClearElr: &metadatav1.ClearElr{TopicName: f.text("topic", "")}}}
 	case "quota":
 		return parseQuota(f)
 	case "answered":
 		return &metadatav1.Record{Kind: &metadatav1.Record_RequestAnswered{RequestAnswered: &metadatav1.RequestAnswered{
-			RequestId: f.uuid("id"), RequestKind: f.text("kind", ""), Answer: []byte(f.text("answer", "")), MetadataOffset: f.int64("offset", 0),
+			RequestId: f.uuid("id"), RequestKind: f.text("kind",
+				""), Answer: []byte(f.text("answer", "")), MetadataOffset: f.int64("offset", 0),
 		}}}
 	case "lineage-started":
 		return &metadatav1.Record{Kind: &metadatav1.Record_LineageStarted{LineageStarted: &metadatav1.LineageStarted{}}}
@@ -219,12 +223,14 @@ func parseQuota(f fields) record {
 // broker, last leader epoch, log start and log end.
 func parseRecovery(f fields) record {
 	r := &metadatav1.RecoveryElected{
-		TopicId: f.uuid("topic"), PartitionId: f.int32("n", 0), Leader: f.int32("leader", 0), LeaderEpoch: f.int32("leader-epoch", 0),
+		TopicId: f.uuid("topic"), PartitionId: f.int32("n", 0),
+		Leader: f.int32("leader", 0), LeaderEpoch: f.int32("leader-epoch", 0),
 		LastLeaderEpoch: f.int32("last-epoch", 0), LogEndOffset: f.int64("end", 0), Missing: f.ids("missing"),
 	}
 	for _, word := range strings.FieldsFunc(f.text("late", ""), func(r rune) bool { return r == ',' }) {
 		l := &metadatav1.LateInventory{}
-		if _, err := fmt.Sscanf(word, "%d:%d:%d:%d", &l.BrokerId, &l.LastLeaderEpoch, &l.LogStartOffset, &l.LogEndOffset); err != nil {
+		_, err := fmt.Sscanf(word, "%d:%d:%d:%d", &l.BrokerId, &l.LastLeaderEpoch, &l.LogStartOffset, &l.LogEndOffset)
+		if err != nil {
 			panic(word + ": " + err.Error())
 		}
 		r.Late = append(r.Late, l)
@@ -248,7 +254,8 @@ func parseBrokerRecord(f fields) record {
 	default:
 		r := &metadatav1.BrokerRegistrationChange{
 			BrokerId: f.int32("id", 0), BrokerEpoch: f.int64("epoch", 0), Fenced: f.optBool("fenced"),
-			InControlledShutdown: f.optBool("shutdown"), Directories: f.optUUIDs("directories"), CordonedDirectories: f.optUUIDs("cordoned"),
+			InControlledShutdown: f.optBool("shutdown"),
+			Directories:          f.optUUIDs("directories"), CordonedDirectories: f.optUUIDs("cordoned"),
 		}
 		if f.has("hold") {
 			r.Hold = metadatav1.BrokerHold(f.int32("hold", 0)).Enum()
@@ -268,7 +275,8 @@ func parsePartition(f fields) record {
 	}
 	return &metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
 		TopicId: f.uuid("topic"), PartitionId: f.int32("n", 0), Replicas: f.ids("replicas"), Isr: isr,
-		Leader: f.int32("leader", leader), LeaderEpoch: f.int32("leader-epoch", 0), PartitionEpoch: f.int32("partition-epoch", 0),
+		Leader: f.int32("leader", leader), LeaderEpoch: f.int32("leader-epoch",
+			0), PartitionEpoch: f.int32("partition-epoch", 0),
 		AddingReplicas: f.ids("adding"), RemovingReplicas: f.ids("removing"), EligibleLeaderReplicas: f.ids("elr"),
 		Recovering: f.has("recovering"), AwaitingInventory: f.has("awaiting"), Directories: f.uuids("directories"),
 	}}}
@@ -279,7 +287,8 @@ func parseChange(f fields) record {
 		TopicId: f.uuid("topic"), PartitionId: f.int32("n", 0), Isr: f.optIDs("isr"), Leader: f.optInt32("leader"),
 		Replicas: f.optIDs("replicas"), AddingReplicas: f.optIDs("adding"), RemovingReplicas: f.optIDs("removing"),
 		EligibleLeaderReplicas: f.optIDs("elr"), LastKnownElr: f.optIDs("last-known"), Recovering: f.optBool("recovering"),
-		AwaitingInventory: f.optBool("awaiting"), LeaderEpoch: f.optInt32("leader-epoch"), Directories: f.optUUIDs("directories"),
+		AwaitingInventory: f.optBool("awaiting"),
+		LeaderEpoch:       f.optInt32("leader-epoch"), Directories: f.optUUIDs("directories"),
 	})
 }
 

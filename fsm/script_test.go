@@ -106,7 +106,9 @@ func (s *story) override(e *Entry, a fields) {
 		env.Lineage = LineageID{Number: uint64(a.int64("lineage", 1)), UUID: uuid(a.int("lineage-uuid", 1))}.Proto()
 	}
 	e.ControllerEpoch = a.int64("raft-epoch", e.ControllerEpoch)
-	for name, field := range map[string]**int64{"epoch": &env.ControllerEpoch, "claim": &env.ClaimOffset, "first": &env.FirstMetadataOffset} {
+	for name, field := range map[string]**int64{
+		"epoch": &env.ControllerEpoch, "claim": &env.ClaimOffset, "first": &env.FirstMetadataOffset,
+	} {
 		if e.Envelope.ControllerEpoch == nil && name == "epoch" {
 			continue // a claim gets its epoch from the Raft term
 		}
@@ -141,7 +143,8 @@ func (s *story) take(e Entry) string {
 func (s *story) mustAgree(e Entry, r Result) {
 	f := Follow(s.follower, Entry{Envelope: e.Envelope, ControllerEpoch: r.ControllerEpoch, FirstOffset: r.FirstOffset})
 	if f.Outcome != Applied || f.Image.Digest() != r.Image.Digest() {
-		s.tb.Fatalf("the follower %v (%v, %v), digest %s, want %s", f.Outcome, f.Mismatch, f.Err, f.Image.Digest(), r.Image.Digest())
+		s.tb.Fatalf("the follower %v (%v, %v), digest %s, want %s",
+			f.Outcome, f.Mismatch, f.Err, f.Image.Digest(), r.Image.Digest())
 	}
 	s.follower = f.Image
 	mustBeSound(s.tb, r.Image)

@@ -23,8 +23,10 @@ func parseSecurityRecord(f fields) record {
 	switch f.kind {
 	case "acl":
 		return &metadatav1.Record{Kind: &metadatav1.Record_AccessControlEntry{AccessControlEntry: &metadatav1.AccessControlEntry{
-			Id: f.uuid("id"), ResourceType: f.int32("type", 2), ResourceName: f.text("name", ""), PatternType: f.int32("pattern", 3),
-			Principal: f.text("principal", "User:ann"), Host: f.text("host", "*"), Operation: f.int32("operation", 3), Permission: f.int32("permission", 3),
+			Id: f.uuid("id"), ResourceType: f.int32("type",
+				2), ResourceName: f.text("name", ""), PatternType: f.int32("pattern", 3),
+			Principal: f.text("principal", "User:ann"), Host: f.text("host",
+				"*"), Operation: f.int32("operation", 3), Permission: f.int32("permission", 3),
 		}}}
 	case "remove-acl":
 		return &metadatav1.Record{Kind: &metadatav1.Record_RemoveAccessControlEntry{
@@ -33,7 +35,8 @@ func parseSecurityRecord(f fields) record {
 	case "scram":
 		return &metadatav1.Record{Kind: &metadatav1.Record_UserScramCredential{UserScramCredential: &metadatav1.UserScramCredential{
 			Name: f.text("user", ""), Mechanism: f.int32("mechanism", 1), Iterations: f.int32("iterations", 4096),
-			Salt: []byte(f.text("salt", "salt")), StoredKey: []byte(f.text("stored", "key")), ServerKey: []byte(f.text("server", "key")),
+			Salt: []byte(f.text("salt", "salt")), StoredKey: []byte(f.text("stored",
+				"key")), ServerKey: []byte(f.text("server", "key")),
 		}}}
 	case "remove-scram":
 		return &metadatav1.Record{Kind: &metadatav1.Record_RemoveUserScramCredential{RemoveUserScramCredential: &metadatav1.RemoveUserScramCredential{
@@ -46,7 +49,8 @@ func parseSecurityRecord(f fields) record {
 			IssueTimeMs: f.int64("issue", 1000), ExpiryTimeMs: f.int64("expiry", 2000), MaxTimeMs: f.int64("max", 3000),
 		}}}
 	case "deny":
-		d := Denial{Name: f.text("name", ""), Reason: f.text("reason", ""), TimeMs: 1000, SuccessorKey: f.text("successor", ""), SuccessorNotBeforeMs: f.int64("since", 0)}
+		d := Denial{Name: f.text("name", ""), Reason: f.text("reason",
+			""), TimeMs: 1000, SuccessorKey: f.text("successor", ""), SuccessorNotBeforeMs: f.int64("since", 0)}
 		return &metadatav1.Record{Kind: &metadatav1.Record_DeniedCertificate{DeniedCertificate: d.Record()}}
 	case "allow":
 		return &metadatav1.Record{Kind: &metadatav1.Record_RemoveDeniedCertificate{
@@ -137,8 +141,11 @@ func (s state) withSecurity(d *SecurityDelta, now *Image) {
 // securitySums are objects that differ in one field each.
 func securitySums(add func(string, sum)) {
 	for what, change := range map[string]func(*ACL){
-		"as it is": func(*ACL) {}, "id": func(a *ACL) { a.ID = uuid(2) }, "type": func(a *ACL) { a.ResourceType++ }, "name": func(a *ACL) { a.ResourceName = "b" },
-		"pattern": func(a *ACL) { a.PatternType++ }, "principal": func(a *ACL) { a.Principal = "User:b" }, "host": func(a *ACL) { a.Host = "h" },
+		"as it is": func(*ACL) {}, "id": func(a *ACL) { a.ID = uuid(2) },
+		"type": func(a *ACL) { a.ResourceType++ }, "name": func(a *ACL) { a.ResourceName = "b" },
+		"pattern": func(a *ACL) { a.PatternType++ }, "principal": func(a *ACL) {
+			a.Principal = "User:b"
+		}, "host": func(a *ACL) { a.Host = "h" },
 		"operation": func(a *ACL) { a.Operation++ }, "permission": func(a *ACL) { a.Permission++ },
 	} {
 		a := ACL{ID: uuid(1), ResourceName: "a"}
@@ -146,8 +153,9 @@ func securitySums(add func(string, sum)) {
 		add("acl: "+what, a.sum())
 	}
 	for what, change := range map[string]func(*ScramCredential){
-		"as it is": func(*ScramCredential) {}, "user": func(c *ScramCredential) { c.User = "b" }, "mechanism": func(c *ScramCredential) { c.Mechanism = 2 },
-		"salt": func(c *ScramCredential) { c.Salt = "s" }, "stored": func(c *ScramCredential) { c.StoredKey = "s" },
+		"as it is": func(*ScramCredential) {}, "user": func(c *ScramCredential) { c.User = "b" },
+		"mechanism": func(c *ScramCredential) { c.Mechanism = 2 },
+		"salt":      func(c *ScramCredential) { c.Salt = "s" }, "stored": func(c *ScramCredential) { c.StoredKey = "s" },
 		"server": func(c *ScramCredential) { c.ServerKey = "s" }, "iterations": func(c *ScramCredential) { c.Iterations++ },
 	} {
 		c := ScramCredential{ScramID: ScramID{"a", ScramSHA256}}
@@ -155,8 +163,11 @@ func securitySums(add func(string, sum)) {
 		add("scram: "+what, c.sum())
 	}
 	for what, change := range map[string]func(*Token){
-		"as it is": func(*Token) {}, "id": func(t *Token) { t.ID = "b" }, "owner": func(t *Token) { t.Owner = "b" }, "requester": func(t *Token) { t.Requester = "b" },
-		"renewers": func(t *Token) { t.Renewers = []string{"r"} }, "issue": func(t *Token) { t.IssueTimeMs++ }, "expiry": func(t *Token) { t.ExpiryTimeMs++ },
+		"as it is": func(*Token) {}, "id": func(t *Token) { t.ID = "b" },
+		"owner": func(t *Token) { t.Owner = "b" }, "requester": func(t *Token) { t.Requester = "b" },
+		"renewers": func(t *Token) {
+			t.Renewers = []string{"r"}
+		}, "issue": func(t *Token) { t.IssueTimeMs++ }, "expiry": func(t *Token) { t.ExpiryTimeMs++ },
 		"max": func(t *Token) { t.MaxTimeMs++ },
 	} {
 		t := Token{ID: "a"}
@@ -184,7 +195,8 @@ func TestSecretsAreNotShown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fmt.Fprintf(&shown, "%s\n%s\n%v %+v %#v %s %q %x %d\n%s\n%s\n", Describe(img), asJSON, c, c, c, c, c.Salt, c.StoredKey, c.ServerKey, Redacted(r), fmt.Sprint(Diff(empty, img)))
+	fmt.Fprintf(&shown, "%s\n%s\n%v %+v %#v %s %q %x %d\n%s\n%s\n",
+		Describe(img), asJSON, c, c, c, c, c.Salt, c.StoredKey, c.ServerKey, Redacted(r), fmt.Sprint(Diff(empty, img)))
 	for change := range Changes(empty, img) {
 		fmt.Fprintln(&shown, change)
 	}
@@ -215,7 +227,8 @@ func TestEverySecretFieldIsRedacted(t *testing.T) {
 			}
 		}
 		r.Set(kind, protoreflect.ValueOfMessage(m))
-		if shown := Redacted(r.Interface().(*metadatav1.Record)); strings.Contains(shown.String(), "secret:") || strings.Contains(shown.String(), `"secret"`) {
+		shown := Redacted(r.Interface().(*metadatav1.Record))
+		if strings.Contains(shown.String(), "secret:") || strings.Contains(shown.String(), `"secret"`) {
 			t.Errorf("%s shows a secret: %s", kind.Message().Name(), shown)
 		}
 	}

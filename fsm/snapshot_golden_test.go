@@ -17,7 +17,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-var writeGolden = flag.Int("write-golden", 0, "write the golden snapshots of this build under this number; they stay for ever")
+var writeGolden = flag.Int("write-golden", 0,
+	"write the golden snapshots of this build under this number; they stay for ever")
 
 // fullImage has at least two records of every snapshot kind, except for the single ProducerIDs record.
 func fullImage(tb reporter) *Image {
@@ -29,7 +30,8 @@ func fullImage(tb reporter) *Image {
 	w.fold(
 		parseRecord(tb, "controller node=101 incarnation=7 listeners=CONTROLLER:c1:9093"),
 		parseRecord(tb, "controller node=102 incarnation=8 listeners=CONTROLLER:c2:9093"),
-		parseRecord(tb, "register id=4 epoch="+fmt.Sprint(w.img.NextOffset()+2)+" incarnation=9 rack=r1 listeners=PLAINTEXT:b4:9092,SSL:b4:9093 directories=71,72"),
+		parseRecord(tb, "register id=4 epoch="+fmt.Sprint(w.img.NextOffset()+2)+
+			" incarnation=9 rack=r1 listeners=PLAINTEXT:b4:9092,SSL:b4:9093 directories=71,72"),
 		parseRecord(tb, "topic name=a id=10"),
 		parseRecord(tb, "partition topic=10 n=0 replicas=1,2,3 isr=2,1 leader=2 leader-epoch=4 partition-epoch=9"),
 		parseRecord(tb, "partition topic=10 n=1 replicas=1,2,3,4,5 isr=1 leader=1 recovering directories=71,72,73,74,75"),
@@ -49,12 +51,17 @@ func fullImage(tb reporter) *Image {
 		parseRecord(tb, "recovery-elected topic=11 n=2 leader=3 leader-epoch=9 last-epoch=-1 missing=2"),
 	)
 	w.fold(
-		&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: "skiff.version", Level: FirstLevel}}},
-		&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: "transaction.version", Level: 1}}},
+		&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{
+			FeatureLevel: &metadatav1.FeatureLevel{Name: "skiff.version", Level: FirstLevel},
+		}},
+		&metadatav1.Record{
+			Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: "transaction.version", Level: 1}},
+		},
 		answeredRecord(1),
 		answeredRecord(2),
 		quotaRecord("producer_byte_rate", 1024, QuotaEntity{User: QuotaPart{Given: true, Name: "ann"}}),
-		quotaRecord("consumer_byte_rate", 0.5, QuotaEntity{User: QuotaPart{Given: true, Default: true}, ClientID: QuotaPart{Given: true, Name: "app"}}),
+		quotaRecord("consumer_byte_rate", 0.5,
+			QuotaEntity{User: QuotaPart{Given: true, Default: true}, ClientID: QuotaPart{Given: true, Name: "app"}}),
 	)
 	for id := 5; id <= 6; id++ { // held brokers with some or all directories cordoned
 		w.fold(parseRecord(tb, fmt.Sprintf("register id=%d epoch=%d incarnation=%d listeners=PLAINTEXT:b:9092 directories=%d,%d cordoned=%d hold=%d",
@@ -62,7 +69,10 @@ func fullImage(tb reporter) *Image {
 	}
 	w.fold(parseRecord(tb, fmt.Sprintf("broker id=6 epoch=%d cordoned=60,61", w.img.NextOffset()-1)))
 	w.fold(parseRecord(tb, "voter node=102 directory=74 address=c4:9093"), parseRecord(tb, "voter node=103"))
-	for _, line := range []string{"kind=1 broker=5 keep-certificate", "kind=2 broker=9 id=90", "kind=3 broker=4", "kind=4 id=10 n=1", "kind=4 id=10 n=256 by-operator"} {
+	for _, line := range []string{
+		"kind=1 broker=5 keep-certificate", "kind=2 broker=9 id=90",
+		"kind=3 broker=4", "kind=4 id=10 n=1", "kind=4 id=10 n=256 by-operator",
+	} {
 		w.fold(parseRecord(tb, "mark "+line))
 	}
 	for _, line := range securityLines {
@@ -221,11 +231,13 @@ func TestNewerSnapshotIsRefused(t *testing.T) {
 	unknown := []byte{0xfa, 0x3f, 0x01, 'x'}
 	for want, stream := range map[string][]byte{
 		"it needs snapshot version >= 7 and this build reads up to 2; nothing was touched": version,
-		"it needs snapshot format >= 3 and this build reads up to 1; nothing was touched": rewrite(t, sound, editHeader(t, func(h *metadatav1.SnapshotHeader) {
-			h.Format = 3
-			h.ProtoReflect().SetUnknown(unknown) // a newer format may have unknown fields
-		})),
-		fmt.Sprintf("it needs skiff.version >= %d and this build reads up to %d; nothing was touched", NewestLevel+1, NewestLevel): rewrite(t, sound, editHeader(t, func(h *metadatav1.SnapshotHeader) {
+		"it needs snapshot format >= 3 and this build reads up to 1; nothing was touched": rewrite(t,
+			sound, editHeader(t, func(h *metadatav1.SnapshotHeader) {
+				h.Format = 3
+				h.ProtoReflect().SetUnknown(unknown) // a newer format may have unknown fields
+			})),
+		fmt.Sprintf("it needs skiff.version >= %d and this build reads up to %d; nothing was touched",
+			NewestLevel+1, NewestLevel): rewrite(t, sound, editHeader(t, func(h *metadatav1.SnapshotHeader) {
 			h.FeatureLevel = NewestLevel + 1
 		})),
 	} {
@@ -247,7 +259,8 @@ func TestInspectSnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if info.Digest != img.Digest() || info.NextOffset != img.NextOffset() || info.Lineage.ID != img.Lineage().ID || !info.Confirmed ||
+	if info.Digest != img.Digest() || info.NextOffset != img.NextOffset() ||
+		info.Lineage.ID != img.Lineage().ID || !info.Confirmed ||
 		info.Bytes != int64(len(stream)) || info.NextProducerID != img.NextProducerID() || info.Format != snapshotFormat {
 		t.Fatalf("%+v", info)
 	}
@@ -268,17 +281,20 @@ func TestInspectSnapshot(t *testing.T) {
 	if records != 0 || size != 0 {
 		t.Errorf("the objects leave %d records of %d bytes over: %+v", records, size, all.Top)
 	}
-	if !slices.IsSortedFunc(all.Top, func(a, b ObjectUsage) int { return int(b.Bytes) - int(a.Bytes) }) || !slices.Equal(all.Top[:3], info.Top) {
+	if !slices.IsSortedFunc(all.Top, func(a, b ObjectUsage) int { return int(b.Bytes) - int(a.Bytes) }) ||
+		!slices.Equal(all.Top[:3], info.Top) {
 		t.Errorf("top %+v of %+v", info.Top, all.Top)
 	}
 	want := ObjectUsage{Object: "topic b.b", Partitions: 4, Records: 5}
 	for _, r := range []record{topicRecord("b.b", uuid(11))} {
 		want.Bytes += uint64(proto.Size(r))
 	}
-	if i := slices.IndexFunc(all.Top, func(o ObjectUsage) bool { return o.Object == want.Object }); i < 0 || all.Top[i].Partitions != 4 || all.Top[i].Records != 5 || all.Top[i].Bytes <= want.Bytes {
+	i := slices.IndexFunc(all.Top, func(o ObjectUsage) bool { return o.Object == want.Object })
+	if i < 0 || all.Top[i].Partitions != 4 || all.Top[i].Records != 5 || all.Top[i].Bytes <= want.Bytes {
 		t.Errorf("no %+v in %+v", want, all.Top)
 	}
-	if info, err := InspectSnapshot(bytes.NewReader(stream[:len(stream)-5]), 3); err == nil || info == nil || info.NextOffset != img.NextOffset() || !errors.Is(err, ErrSnapshotTruncated) {
+	if info, err := InspectSnapshot(bytes.NewReader(stream[:len(stream)-5]), 3); err == nil ||
+		info == nil || info.NextOffset != img.NextOffset() || !errors.Is(err, ErrSnapshotTruncated) {
 		t.Errorf("of a truncated stream: %+v, %v", info, err)
 	}
 	if info, err := InspectSnapshot(bytes.NewReader(stream[:20]), 3); err == nil || info != nil {

@@ -78,7 +78,8 @@ func InspectSnapshot(r io.Reader, top int) (*SnapshotInfo, error) {
 		Format: s.format, FeatureLevel: s.featureLevel,
 		ClusterID: s.guard.clusterID, Lineage: s.guard.lineage, Confirmed: !s.guard.unconfirmed,
 		NextOffset: s.guard.nextOffset, EpochBase: s.guard.epochBase, ControllerEpoch: s.guard.controllerEpoch,
-		ClaimOffset: s.guard.claimOffset, Claim: s.guard.claim, LastBatchTimeMs: s.guard.lastBatchTimeMs, NextProducerID: s.guard.nextProducerID,
+		ClaimOffset: s.guard.claimOffset, Claim: s.guard.claim,
+		LastBatchTimeMs: s.guard.lastBatchTimeMs, NextProducerID: s.guard.nextProducerID,
 		Digest: s.digest, Bytes: counted.n, Kinds: usage.list(), Top: usage.top,
 	}, err
 }

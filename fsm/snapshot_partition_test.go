@@ -18,7 +18,8 @@ func drawPartition(t *rapid.T) (PartitionID, Partition) {
 	}
 	number := func(name string) int32 { return rapid.OneOf(rapid.Int32Range(-1, 200), rapid.Int32()).Draw(t, name) }
 	p := Partition{
-		Replicas: ids("replicas"), ISR: ids("isr"), Adding: ids("adding"), Removing: ids("removing"), ELR: ids("elr"), LastKnownELR: ids("last known"),
+		Replicas: ids("replicas"), ISR: ids("isr"), Adding: ids("adding"),
+		Removing: ids("removing"), ELR: ids("elr"), LastKnownELR: ids("last known"),
 		Leader: number("leader"), LeaderEpoch: number("leader epoch"), PartitionEpoch: number("partition epoch"),
 		Recovering: rapid.Bool().Draw(t, "recovering"), AwaitingInventory: rapid.Bool().Draw(t, "awaiting"),
 	}

@@ -186,13 +186,15 @@ func (s *snapshotStream) header(payload []byte) error {
 		return fmt.Errorf("header: %w", err)
 	}
 	if h.GetFormat() > snapshotFormat {
-		return fmt.Errorf("header: %w", &NewerSnapshotError{What: "snapshot format", Needs: int64(h.GetFormat()), Knows: snapshotFormat})
+		return fmt.Errorf("header: %w",
+			&NewerSnapshotError{What: "snapshot format", Needs: int64(h.GetFormat()), Knows: snapshotFormat})
 	}
 	if h.GetFormat() != snapshotFormat {
 		return fmt.Errorf("header: format %d is not supported; this build supports %d", h.GetFormat(), snapshotFormat)
 	}
 	if h.GetFeatureLevel() > NewestLevel {
-		return fmt.Errorf("header: %w", &NewerSnapshotError{What: FeatureVersion, Needs: int64(h.GetFeatureLevel()), Knows: int64(NewestLevel)})
+		return fmt.Errorf("header: %w",
+			&NewerSnapshotError{What: FeatureVersion, Needs: int64(h.GetFeatureLevel()), Knows: int64(NewestLevel)})
 	}
 	s.format, s.featureLevel = h.GetFormat(), h.GetFeatureLevel()
 	if err := refuseUnknown(h.ProtoReflect()); err != nil {
@@ -213,7 +215,8 @@ func (s *snapshotStream) header(payload []byte) error {
 		unconfirmed:     h.GetUnconfirmed(),
 	}
 	if (h.Claim != nil) != (h.GetClaimOffset() >= 0) {
-		return fmt.Errorf("header: the claim and its offset must be set together, got offset %d and claim present=%t", h.GetClaimOffset(), h.Claim != nil)
+		return fmt.Errorf("header: the claim and its offset must be set together, got offset %d and claim present=%t",
+			h.GetClaimOffset(), h.Claim != nil)
 	}
 	if h.Claim != nil {
 		if s.guard.claim, err = claimFromRecord(h.GetClaim()); err != nil {
@@ -320,7 +323,8 @@ func (s *snapshotStream) checkCounts(counts []*metadatav1.SnapshotCount) error {
 	}
 	for i, c := range counts {
 		if c.GetKind() != kinds[i] || c.GetCount() != s.counts[kinds[i]] {
-			return fmt.Errorf("expected %d records of kind %d, read %d of kind %d", c.GetCount(), c.GetKind(), s.counts[kinds[i]], kinds[i])
+			return fmt.Errorf("expected %d records of kind %d, read %d of kind %d",
+				c.GetCount(), c.GetKind(), s.counts[kinds[i]], kinds[i])
 		}
 	}
 	return nil

@@ -95,11 +95,13 @@ func TestDamageSearchFindsWeakReaders(t *testing.T) {
 		read   func([]byte) error
 	}{
 		{"no checksum", sound, func(s []byte) error { return frames(s, always) }},
-		{"a checksum of 8 bits", rechecksum(t, sound, func(_ frameHead, payload []byte) uint32 { return payloadOnly(payload) & 0xff }),
+		{"a checksum of 8 bits",
+			rechecksum(t, sound, func(_ frameHead, payload []byte) uint32 { return payloadOnly(payload) & 0xff }),
 			func(s []byte) error {
 				return frames(s, func(h frameHead, payload []byte) bool { return payloadOnly(payload)&0xff == h.crc&0xff })
 			}},
-		{"a checksum that does not cover the head", rechecksum(t, sound, func(_ frameHead, payload []byte) uint32 { return payloadOnly(payload) }),
+		{"a checksum that does not cover the head",
+			rechecksum(t, sound, func(_ frameHead, payload []byte) uint32 { return payloadOnly(payload) }),
 			func(s []byte) error {
 				return frames(s, func(h frameHead, payload []byte) bool { return payloadOnly(payload) == h.crc })
 			}},
@@ -427,7 +429,8 @@ func TestReadSnapshotReportsTheReader(t *testing.T) {
 	if _, err := ReadSnapshot(bytes.NewReader(stream[:50])); !errors.Is(err, ErrSnapshotTruncated) {
 		t.Fatal(err)
 	}
-	if _, err := ReadSnapshot(strings.NewReader("{\"json\": true, \"snapshot\": false}")); err == nil || errors.Is(err, ErrSnapshotTruncated) {
+	_, err := ReadSnapshot(strings.NewReader("{\"json\": true, \"snapshot\": false}"))
+	if err == nil || errors.Is(err, ErrSnapshotTruncated) {
 		t.Fatal(err)
 	}
 }

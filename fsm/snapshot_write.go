@@ -19,8 +19,8 @@ const (
 	recordOverhead = 6
 )
 
-// WriteSnapshot writes the image in the format of docs/internals/formats/snapshot.md. The same build always writes the same bytes
-// for the same image. Different builds may not, so compare digests and not bytes.
+// WriteSnapshot writes the image in the format of docs/internals/formats/snapshot.md. The same build always writes the
+// same bytes for the same image. Different builds may not, so compare digests and not bytes.
 //
 // It needs no lock, and later entries can be folded while it runs. The order of the sections must match recordOrder.
 //

@@ -64,7 +64,8 @@ func (t *Token) Description() *metadatav1.DelegationToken {
 
 // String returns the token on one line.
 func (t *Token) String() string {
-	return fmt.Sprintf("token %s of %s by %s renewers %v issued %d expires %d at most %d", t.ID, t.Owner, t.Requester, t.Renewers,
+	return fmt.Sprintf("token %s of %s by %s renewers %v issued %d expires %d at most %d",
+		t.ID, t.Owner, t.Requester, t.Renewers,
 		t.IssueTimeMs, t.ExpiryTimeMs, t.MaxTimeMs)
 }
 
@@ -85,7 +86,8 @@ func tokenFromRecord(r *metadatav1.DelegationToken) (*Token, error) {
 		}
 	}
 	if t.IssueTimeMs < 0 || t.ExpiryTimeMs < 0 || t.MaxTimeMs < t.IssueTimeMs || t.ExpiryTimeMs > t.MaxTimeMs {
-		return t, fmt.Errorf("inconsistent times: issued %d, expires %d, maximum %d", t.IssueTimeMs, t.ExpiryTimeMs, t.MaxTimeMs)
+		return t, fmt.Errorf("inconsistent times: issued %d, expires %d, maximum %d",
+			t.IssueTimeMs, t.ExpiryTimeMs, t.MaxTimeMs)
 	}
 	return t, t.readCredentials(r.GetCredentials())
 }

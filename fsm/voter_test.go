@@ -24,7 +24,8 @@ func voterWorld(t *testing.T) *world {
 
 func TestOnlyARemovalDeletesTheRegistration(t *testing.T) {
 	w := voterWorld(t)
-	w.fold(parseRecord(t, "controller node=103 incarnation=5"), parseRecord(t, "voter node=103 directory=7 address=c4:9093"))
+	w.fold(parseRecord(t, "controller node=103 incarnation=5"),
+		parseRecord(t, "voter node=103 directory=7 address=c4:9093"))
 	if _, ok := w.img.Controller(103); !ok {
 		t.Error("a replacement deleted the registration")
 	}
@@ -59,7 +60,8 @@ func TestInvalidQuorumVotersDoNotFold(t *testing.T) {
 		"short directory": {DirectoryId: []byte{1}, Address: "c:1"},
 		"long address":    {DirectoryId: uuid(1).Bytes(), Address: strings.Repeat("a", maxStringBytes+1)},
 	} {
-		if got := Apply(w.img, w.entry(&metadatav1.Record{Kind: &metadatav1.Record_QuorumVoter{QuorumVoter: r}})); got.Outcome != Broken {
+		got := Apply(w.img, w.entry(&metadatav1.Record{Kind: &metadatav1.Record_QuorumVoter{QuorumVoter: r}}))
+		if got.Outcome != Broken {
 			t.Errorf("%s: %v", name, got.Outcome)
 		}
 	}

@@ -79,7 +79,8 @@ func (w *world) entry(records ...record) Entry {
 
 func (w *world) claimEntry(node int32, epoch int64) Entry {
 	r := &metadatav1.Record{Kind: &metadatav1.Record_ControllerClaimed{ControllerClaimed: &metadatav1.ControllerClaimed{
-		NodeId: node, DirectoryId: uuid(int(node)).Bytes(), IncarnationId: uuid(int(node) + 1).Bytes(), Nonce: uuid(int(epoch)).Bytes(),
+		NodeId: node, DirectoryId: uuid(int(node)).Bytes(),
+		IncarnationId: uuid(int(node) + 1).Bytes(), Nonce: uuid(int(epoch)).Bytes(),
 	}}}
 	return Entry{
 		Envelope: &metadatav1.Envelope{
@@ -115,7 +116,8 @@ func (w *world) fold(records ...record) {
 // restore begins a new lineage from the image.
 func (w *world) restore(number int) {
 	w.tb.Helper()
-	born, err := StartLineage(w.img, LineageParams{ClusterID: w.img.ClusterID(), UUID: uuid(number), Number: uint64(number)})
+	born, err := StartLineage(w.img,
+		LineageParams{ClusterID: w.img.ClusterID(), UUID: uuid(number), Number: uint64(number)})
 	if err != nil {
 		w.tb.Fatal(err)
 	}

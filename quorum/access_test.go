@@ -47,7 +47,8 @@ func (q *tlsQuorum) call(conn *grpc.ClientConn, name string, requests ...string)
 	ctx, cancel := context.WithTimeout(q.t.Context(), 2*time.Second)
 	defer cancel()
 	method := allMethods()[name]
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/"+string(method.Parent().FullName())+"/"+name)
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true},
+		"/"+string(method.Parent().FullName())+"/"+name)
 	q.want(err, "")
 	for _, text := range requests {
 		request := dynamicpb.NewMessage(method.Input())
@@ -115,14 +116,16 @@ func TestANodeSpeaksOnlyForItself(t *testing.T) {
 			q.wantLogged("request="+name+" reason=wrong_node_identity", 1)
 			q.wantAccess(false, otherRole, name, strings.Replace(request, "ID", "2", 1))
 		}
-		for name := range strings.FieldsSeq("Register Session AlterPartitions ReserveProducerIDs ReportInventory AssignReplicas ReportUsage UploadCopy") {
+		for name := range strings.FieldsSeq(
+			"Register Session AlterPartitions ReserveProducerIDs ReportInventory AssignReplicas ReportUsage UploadCopy") {
 			check(broker, controller, name, "broker_id: ID")
 		}
 		check(broker, controller, "ReportPosition", "position {broker_id: ID}")
 		check(controller, broker, "RegisterController", "registration {node_id: ID}")
 		check(controller, broker, "Join", "node_id: ID")
 		q.wantAccess(false, broker, "ReportInventory", "broker_id: 2", "broker_id: 1")
-		for name := range strings.FieldsSeq("Prepare Commit StageSnapshot SaveSnapshot Entries PrepareRecovery DownloadCopy ConfirmLineage") {
+		for name := range strings.FieldsSeq(
+			"Prepare Commit StageSnapshot SaveSnapshot Entries PrepareRecovery DownloadCopy ConfirmLineage") {
 			q.wantAccess(false, broker, name, "")
 		}
 	})
@@ -172,7 +175,8 @@ func TestOnlyABrokerCanNameAnotherUser(t *testing.T) {
 		broker := q.connect(q.as(pki.Broker(1)))
 		epoch, err := q.register(broker, 1)
 		q.want(err, "")
-		forBob := `context {request_id: "0123456789abcdef" cause {principal: "User:bob" client_address: "bobs-host:1"} ` + forwardedBy(1, epoch) + "}"
+		forBob := `context {request_id: "0123456789abcdef" cause {principal: "User:bob" client_address: "bobs-host:1"} ` +
+			forwardedBy(1, epoch) + "}"
 		_, err = q.call(broker, "CreateDelegationToken", forBob)
 		q.want(err, "")
 		_, err = q.call(alice, "CreateDelegationToken", forBob) // a retry would return the HMAC of bob's token
@@ -194,13 +198,15 @@ func TestAClientCertificateCannotFillTheMemory(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{})
 		for user, want := range map[string]codes.Code{"alice": codes.Unavailable, "admin": codes.InvalidArgument} {
-			_, err := quorumv1.NewQuorumServiceClient(q.connect(q.as(pki.Client(user)))).Commit(t.Context(), &quorumv1.CommitRequest{PlanId: make([]byte, 300<<10)})
+			_, err := quorumv1.NewQuorumServiceClient(q.connect(q.as(pki.Client(user)))).Commit(t.Context(),
+				&quorumv1.CommitRequest{PlanId: make([]byte, 300<<10)})
 			if status.Code(err) != want {
 				t.Errorf("a large request of %s: %v", user, err)
 			}
 			conn := q.connect(q.as(pki.Client(user)))
 			for range 33 {
-				_, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ClientStreams: true}, quorumv1.QuorumService_Status_FullMethodName)
+				_, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ClientStreams: true},
+					quorumv1.QuorumService_Status_FullMethodName)
 				q.want(err, "")
 			}
 			time.Sleep(time.Second)
@@ -235,7 +241,8 @@ func TestAStreamEndsWithItsACL(t *testing.T) {
 		q.allow("alice", authorizer.ClusterAction, authorizer.Cluster())
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		stream, err := controllerv1.NewMetadataServiceClient(q.connect(q.as(pki.Client("alice")))).Follow(ctx, &controllerv1.FollowRequest{})
+		stream, err := controllerv1.NewMetadataServiceClient(q.connect(q.as(pki.Client("alice")))).Follow(ctx,
+			&controllerv1.FollowRequest{})
 		q.want(err, "")
 		_, err = stream.Recv()
 		q.want(err, "")
@@ -256,7 +263,10 @@ func TestDeniedCertificateCannotStopTheController(t *testing.T) {
 		img := q.Active().Image()
 		report := func(id int32) error {
 			_, err := quorumv1.NewRecoveryServiceClient(q.connect(q.as(pki.Broker(id)))).ReportPosition(t.Context(), &quorumv1.ReportPositionRequest{
-				Position: &quorumv1.BrokerPosition{BrokerId: id, ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(), Applied: &quorumv1.Position{NextMetadataOffset: 1000}},
+				Position: &quorumv1.BrokerPosition{
+					BrokerId: id, ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(),
+					Applied: &quorumv1.Position{NextMetadataOffset: 1000},
+				},
 			})
 			return err
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// readsMax limits the concurrent calls of ReadMetadata (I20). They do not share the limit of SaveSnapshot, because users
-// with few rights could then block backups.
+// readsMax limits the concurrent calls of ReadMetadata (I20). They do not share the limit of SaveSnapshot, because
+// users with few rights could then block backups.
 const readsMax = 16
 
 // healthService implements the HealthService.
@@ -45,14 +45,16 @@ func newHealthService(image func() *fsm.Image, send imageSender) *healthService 
 // ReportHealth stores the report of a registered broker.
 func (s *healthService) ReportHealth(_ context.Context, req *quorumv1.ReportHealthRequest) (*quorumv1.ReportHealthResponse, error) {
 	if size := proto.Size(req.GetHealth()); size > client.HealthBytesMax {
-		return nil, status.Errorf(codes.InvalidArgument, "the report has %d bytes; the limit is %d", size, client.HealthBytesMax)
+		return nil, status.Errorf(codes.InvalidArgument, "the report has %d bytes; the limit is %d",
+			size, client.HealthBytesMax)
 	}
 	img := s.image()
 	if img == nil {
 		return nil, answerUnformatted(nil, nil)
 	}
 	if b, ok := img.Broker(req.GetBrokerId()); !ok || b.Epoch > req.GetHealth().GetBrokerEpoch() {
-		return nil, status.Errorf(codes.FailedPrecondition, "broker %d is not registered with broker epoch %d", req.GetBrokerId(), req.GetHealth().GetBrokerEpoch())
+		return nil, status.Errorf(codes.FailedPrecondition, "broker %d is not registered with broker epoch %d",
+			req.GetBrokerId(), req.GetHealth().GetBrokerEpoch())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,7 +76,8 @@ func (s *healthService) ListHealth(context.Context, *quorumv1.ListHealthRequest)
 	defer s.mu.Unlock()
 	for b := range img.Brokers() {
 		if r, ok := s.latest[b.ID]; ok {
-			resp.Reports = append(resp.Reports, &quorumv1.HealthReport{BrokerId: b.ID, AgeMs: time.Since(r.at).Milliseconds(), Health: r.health})
+			resp.Reports = append(resp.Reports,
+				&quorumv1.HealthReport{BrokerId: b.ID, AgeMs: time.Since(r.at).Milliseconds(), Health: r.health})
 		}
 	}
 	return resp, nil

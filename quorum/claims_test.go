@@ -55,7 +55,8 @@ func (s *stage) call(n *quorum.Node, broker int32, patience time.Duration) error
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	id := idOf(3, broker)
-	_, offset, err := active.Do(ctx, n.Loop(), controller.RegisterBroker, registration(broker), &metadatav1.Cause{Principal: "test"}, id)
+	_, offset, err := active.Do(ctx, n.Loop(), controller.RegisterBroker,
+		registration(broker), &metadatav1.Cause{Principal: "test"}, id)
 	s.history.Answered(id, offset, err)
 	return err
 }
@@ -386,7 +387,8 @@ func TestShutdownUnderLoadReturnsAccurateResults(t *testing.T) {
 		}
 		s.finish()
 		if entries, done, notDone, unknown := s.history.Counts(); done == 0 || notDone+unknown == 0 {
-			t.Errorf("%d entries, %d done, %d not done, %d unknown: there was no load, or no shutdown", entries, done, notDone, unknown)
+			t.Errorf("%d entries, %d done, %d not done, %d unknown: there was no load, or no shutdown",
+				entries, done, notDone, unknown)
 		}
 	})
 }

@@ -23,7 +23,8 @@ import (
 
 // register makes a small metadata change by registering a broker.
 func register(ctx context.Context, loop *active.Loop, broker int32) error {
-	_, _, err := active.Do(ctx, loop, controller.RegisterBroker, registration(broker), &metadatav1.Cause{Principal: "test"}, idOf(3, broker))
+	_, _, err := active.Do(ctx, loop, controller.RegisterBroker,
+		registration(broker), &metadatav1.Cause{Principal: "test"}, idOf(3, broker))
 	return err
 }
 

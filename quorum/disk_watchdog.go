@@ -76,7 +76,8 @@ func (w *watchdog) stalled(op raftstore.Operation) {
 	}
 	if w.raft.State() == raft.Leader {
 		w.fail(exit.Broken("check the disk that holds "+w.cfg.DataDir+", then restart the node",
-			"the leader's disk is not responding: %s in the raft store has not returned for %d checks, %s apart", op.What, stallTicks, stallTick))
+			"the leader's disk is not responding: %s in the raft store has not returned for %d checks, %s apart",
+			op.What, stallTicks, stallTick))
 	}
 }
 
@@ -92,7 +93,8 @@ func (w *watchdog) reason() string {
 	if op == nil {
 		return ""
 	}
-	return fmt.Sprintf("disk: %s in the raft store has not returned for %s", op.What, time.Since(op.Since).Round(stallTick))
+	return fmt.Sprintf("disk: %s in the raft store has not returned for %s",
+		op.What, time.Since(op.Since).Round(stallTick))
 }
 
 // stacks returns all goroutine stacks, truncated to stackBytesMax.

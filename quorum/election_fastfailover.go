@@ -164,7 +164,8 @@ func (f *fastFailover) locateLeader() {
 		case <-f.ctx.Done():
 			return
 		}
-		for leader := f.raft.network.Heard(); leader == f.raft.network.Heard() && f.raft.layer.Locate(f.ctx, leader.Leader) != nil; {
+		for leader := f.raft.network.Heard(); leader == f.raft.network.Heard() &&
+			f.raft.layer.Locate(f.ctx, leader.Leader) != nil; {
 			if !sleep.For(f.ctx, locateRetry) {
 				return
 			}
@@ -247,7 +248,8 @@ func (f *fastFailover) campaign(s *suspicion) {
 			return
 		}
 	}
-	f.logger.Warn("leader process is gone, but an election could not be started", "leader", s.Leader.NodeID, "term", s.Term, "error", err)
+	f.logger.Warn("leader process is gone, but an election could not be started",
+		"leader", s.Leader.NodeID, "term", s.Term, "error", err)
 }
 
 func (f *fastFailover) campaignOnce() error {
@@ -256,8 +258,8 @@ func (f *fastFailover) campaignOnce() error {
 	return f.raft.network.Campaign(ctx, f.self)
 }
 
-// campaignIfOnlyVoter skips the election timeout at startup. Raft would wait 0.5 to 1 s to hear from another leader, which
-// cannot exist in a quorum of one.
+// campaignIfOnlyVoter skips the election timeout at startup. Raft would wait 0.5 to 1 s to hear from another leader,
+// which cannot exist in a quorum of one.
 func (f *fastFailover) campaignIfOnlyVoter() {
 	o := f.view()
 	if o.unfit || o.state != raft.Follower || len(o.voters) != 1 || o.voters[0] != o.self {

@@ -51,7 +51,9 @@ var takeOverCases = []struct {
 	{name: "meanwhile another leads", after: func(o *electionView) {
 		o.term, o.leader, o.heard = 6, peerOf(3), transport.Heard{Leader: peerOf(3), Term: 6}
 	}, suspects: true},
-	{name: "meanwhile another was heard", after: func(o *electionView) { o.heard = transport.Heard{Leader: peerOf(3), Term: 6} }, suspects: true},
+	{name: "meanwhile another was heard", after: func(o *electionView) {
+		o.heard = transport.Heard{Leader: peerOf(3), Term: 6}
+	}, suspects: true},
 	{name: "meanwhile it voted for another", after: func(o *electionView) {
 		o.term, o.voted, o.leader = 6, 6, transport.PeerID{}
 	}, suspects: true},
@@ -59,7 +61,9 @@ var takeOverCases = []struct {
 		o.term, o.leader, o.refused = 6, transport.PeerID{}, 6
 	}, suspects: true, holds: true, free: true},
 	{name: "meanwhile it is voting", after: func(o *electionView) { o.term, o.leader = 6, transport.PeerID{} }, suspects: true},
-	{name: "meanwhile another leads whom it refused", after: func(o *electionView) { o.term, o.leader, o.refused = 6, peerOf(3), 6 }, suspects: true},
+	{name: "meanwhile another leads whom it refused", after: func(o *electionView) {
+		o.term, o.leader, o.refused = 6, peerOf(3), 6
+	}, suspects: true},
 	{name: "meanwhile it froze", after: func(o *electionView) { o.unfit = true }, suspects: true},
 	{name: "meanwhile its own timeout came", after: func(o *electionView) { o.state = raft.Candidate }, suspects: true},
 }

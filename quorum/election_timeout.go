@@ -28,7 +28,8 @@ func (w *watchdog) adjustElectionTimeout() {
 	if settings.ElectionTimeout == want {
 		return
 	}
-	w.logger.Info("adjusting election timeout to disk latency", "slowest_write", slowest.String(), "election_timeout", want.String(),
+	w.logger.Info("adjusting election timeout to disk latency",
+		"slowest_write", slowest.String(), "election_timeout", want.String(),
 		"previous", settings.ElectionTimeout.String())
 	settings.ElectionTimeout = want
 	if err := w.raft.ReloadConfig(settings); err != nil {

@@ -31,9 +31,14 @@ func raiseLevel(t *testing.T, c *quorumtest.Cluster) string {
 	t.Helper()
 	awaitRegistered(c)
 	c.Await("an active controller", func() bool { return c.Active() != nil })
-	resp, _, err := active.Do(t.Context(), c.Active().Loop(), controller.UpdateFeatures, &controllerv1.UpdateFeaturesRequest{
-		Updates: []*controllerv1.FeatureUpdate{{Name: fsm.FeatureVersion, Level: fsm.NewestLevel, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE}},
-	}, nil, fsm.UUID{})
+	resp, _, err := active.Do(t.Context(), c.Active().Loop(),
+		controller.UpdateFeatures, &controllerv1.UpdateFeaturesRequest{
+			Updates: []*controllerv1.FeatureUpdate{
+				{
+					Name: fsm.FeatureVersion, Level: fsm.NewestLevel, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE,
+				},
+			},
+		}, nil, fsm.UUID{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,10 +64,12 @@ func TestNothingAboveTheLevelIsWritten(t *testing.T) {
 		awaitRegistered(c)
 		c.Await("an active controller", func() bool { return c.Active() != nil })
 		write := func() error {
-			_, _, err := active.Do(t.Context(), c.Active().Loop(), controller.DenyCertificate, &controllerv1.DenyCertificateRequest{Denial: &metadatav1.DeniedCertificate{Name: "User:eve"}}, nil, fsm.UUID{})
+			_, _, err := active.Do(t.Context(), c.Active().Loop(), controller.DenyCertificate,
+				&controllerv1.DenyCertificateRequest{Denial: &metadatav1.DeniedCertificate{Name: "User:eve"}}, nil, fsm.UUID{})
 			return err
 		}
-		if err := write(); err == nil || !strings.Contains(err.Error(), "skiff feature upgrade skiff.version=5") || c.Active().Image().NumDenials() != 0 {
+		if err := write(); err == nil || !strings.Contains(err.Error(), "skiff feature upgrade skiff.version=5") ||
+			c.Active().Image().NumDenials() != 0 {
 			t.Fatalf("at the first level: %v, want a refusal that names the command", err)
 		}
 		if refusal, err := raiseLevel(t, c), write(); refusal != "" || err != nil {

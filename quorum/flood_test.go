@@ -21,7 +21,8 @@ import (
 // flood's IP address, as in a local cluster.
 func TestAFloodLeavesTheQuorumPortToOthers(t *testing.T) {
 	t.Parallel()
-	const established = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00" // the HTTP/2 preface without a request
+	// The HTTP/2 preface without a request.
+	const established = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 	says := []string{"", "PR", "PRI * HTTP/2.0", established, "\xf5SRP\x00\x01"}
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)

@@ -77,12 +77,14 @@ func TestPublicStreamsContainNoSecret(t *testing.T) {
 		entries := &controllerv1.FollowRequest{Lineage: start.Lineage().ID.Proto(), NextMetadataOffset: start.NextOffset()}
 		for public, position := range map[string]*controllerv1.FollowRequest{"User:CN=alice": {}, "visible-user": entries} {
 			check("Follow", q.wireBytes(admin, controllerv1.MetadataService_Follow_FullMethodName, position), public, true)
-			check("FollowPublic", q.wireBytes(alice, controllerv1.MetadataService_FollowPublic_FullMethodName, &controllerv1.FollowPublicRequest{Position: position}), public, false)
+			check("FollowPublic", q.wireBytes(alice, controllerv1.MetadataService_FollowPublic_FullMethodName,
+				&controllerv1.FollowPublicRequest{Position: position}), public, false)
 		}
 		q.allow("carol", authorizer.Describe, authorizer.Cluster())
 		next := q.Active().Image().NextOffset()
 		for _, from := range []int64{0, img.NextOffset()} { // the secrets are in the entries, and then in the snapshot
-			sent := q.wireBytes(alice, quorumv1.HistoryService_ReplayPublic_FullMethodName, &quorumv1.ReplayPublicRequest{From: from, Next: next})
+			sent := q.wireBytes(alice, quorumv1.HistoryService_ReplayPublic_FullMethodName,
+				&quorumv1.ReplayPublicRequest{From: from, Next: next})
 			check("ReplayPublic", sent, "User:CN=carol", false)
 		}
 	})
@@ -101,7 +103,8 @@ func TestPublicStreamsCannotBlockBrokers(t *testing.T) {
 				t.Fatalf("stream %d: %v", i, err)
 			}
 		}
-		if sent := q.wireBytes(q.connect(q.as(pki.Client("admin"))), controllerv1.MetadataService_Follow_FullMethodName, &controllerv1.FollowRequest{}); len(sent) == 0 {
+		if sent := q.wireBytes(q.connect(q.as(pki.Client("admin"))),
+			controllerv1.MetadataService_Follow_FullMethodName, &controllerv1.FollowRequest{}); len(sent) == 0 {
 			t.Error("Follow sends nothing while the public streams are at their limit")
 		}
 	})

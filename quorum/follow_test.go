@@ -60,7 +60,8 @@ func (b *awayBroker) reach(next int64) {
 			if err != nil {
 				return err
 			}
-			r := fsm.Follow(b.img, fsm.Entry{Envelope: envelope, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()})
+			r := fsm.Follow(b.img,
+				fsm.Entry{Envelope: envelope, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()})
 			if r.Outcome != fsm.Applied || r.Alarm != nil {
 				b.t.Errorf("entry at metadata offset %d: %v %v %v", e.GetFirstMetadataOffset(), r.Mismatch, r.Err, r.Alarm)
 			}

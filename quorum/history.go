@@ -68,7 +68,8 @@ func newNodeHistory(c nodeHistoryConfig) *nodeHistory {
 		Recorder: h.recorder, Interval: h.cfg.backfillInterval, Fault: h.machine.err, Peers: h.sources, Logger: h.logger,
 	})
 	h.service = rpc.NewHistoryService(rpc.HistoryDeps{
-		NodeID: h.self.NodeID, Recorder: h.recorder, Image: h.machine.image.Load, Fault: h.machine.err, HoleReason: h.backfill.Reason,
+		NodeID: h.self.NodeID, Recorder: h.recorder, Image: h.machine.image.Load,
+		Fault: h.machine.err, HoleReason: h.backfill.Reason,
 	})
 	return h
 }
@@ -106,7 +107,8 @@ func (h *nodeHistory) open() *history.Recorder {
 	}
 	logger := h.logger.Named("history")
 	l, err := history.Open(history.Options{
-		Dir: filepath.Join(h.cfg.DataDir, historyDir), MaxBytes: h.cfg.History.MaxBytes, MaxAge: h.cfg.History.MaxAge, Logger: logger,
+		Dir:      filepath.Join(h.cfg.DataDir, historyDir),
+		MaxBytes: h.cfg.History.MaxBytes, MaxAge: h.cfg.History.MaxAge, Logger: logger,
 	})
 	if err != nil {
 		logger.Error("could not open the metadata history; running without it", "error", err)

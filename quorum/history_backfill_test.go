@@ -94,7 +94,10 @@ func TestHoleOfTheHistoryIsFilledFromAPeer(t *testing.T) {
 }
 
 // rewrite passes each entry of a stopped node's history through keep. Returning nil drops the entry.
-func rewrite(t *testing.T, n *quorumtest.Node, keep func(before *fsm.Image, e *controllerv1.EntryApplied) *controllerv1.EntryApplied) {
+func rewrite(
+	t *testing.T, n *quorumtest.Node,
+	keep func(before *fsm.Image, e *controllerv1.EntryApplied) *controllerv1.EntryApplied,
+) {
 	t.Helper()
 	dir := filepath.Join(n.Dir, "history")
 	old, err := history.Open(history.Options{Dir: dir})
@@ -253,7 +256,8 @@ func TestDamagedHistoryHeals(t *testing.T) {
 		if err := os.WriteFile(files[0], whole, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.HistoryLog().Walk(t.Context(), 0, func(_, _ *fsm.Image, _ *controllerv1.EntryApplied) error { return nil }); err != nil {
+		if err := n.HistoryLog().Walk(t.Context(), 0,
+			func(_, _ *fsm.Image, _ *controllerv1.EntryApplied) error { return nil }); err != nil {
 			t.Error(err)
 		}
 		if len(n.HistoryLog().Holes()) != 1 {
@@ -331,16 +335,20 @@ func wantHoleReported(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node, h
 		return events, gaps, end
 	}
 	newest := n.Image().AppliedOffset()
-	if events, gaps, end := ask(&quorumv1.HistoryRequest{}); events == 0 || gaps != 1 || !end.GetKnown() || end.GetNextMetadataOffset() != newest+1 || end.GetFromMetadataOffset() != 1 {
+	if events, gaps, end := ask(&quorumv1.HistoryRequest{}); events == 0 || gaps != 1 ||
+		!end.GetKnown() || end.GetNextMetadataOffset() != newest+1 || end.GetFromMetadataOffset() != 1 {
 		t.Errorf("all: %d events, %d gaps, %v", events, gaps, end)
 	}
-	if events, gaps, end := ask(&quorumv1.HistoryRequest{From: asOfOffset(hole.From), Until: asOfOffset(hole.Next - 1)}); events != 0 || gaps != 1 || !end.GetKnown() {
+	if events, gaps, end := ask(&quorumv1.HistoryRequest{
+		From: asOfOffset(hole.From), Until: asOfOffset(hole.Next - 1),
+	}); events != 0 || gaps != 1 || !end.GetKnown() {
 		t.Errorf("the hole: %d events, %d gaps, %v", events, gaps, end)
 	}
 	if _, gaps, _ := ask(&quorumv1.HistoryRequest{Until: asOfOffset(hole.From - 1)}); gaps != 0 {
 		t.Errorf("before the hole: %d gaps", gaps)
 	}
-	for broker, known := range map[int32]bool{1: true, 11: true, 999: false} { // broker 11 registered inside the hole and exists after it
+	// broker 11 registered inside the hole and exists after it
+	for broker, known := range map[int32]bool{1: true, 11: true, 999: false} {
 		if _, _, end := ask(&quorumv1.HistoryRequest{BrokerId: &broker}); end.GetKnown() != known {
 			t.Errorf("broker %d: known %t, want %t", broker, end.GetKnown(), known)
 		}
@@ -356,8 +364,11 @@ func wantHoleReported(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node, h
 func wantImagesAround(t *testing.T, cl *client.Client, n *quorumtest.Node, hole history.Hole) {
 	t.Helper()
 	newest := n.Image().AppliedOffset()
-	for offset, want := range map[int64]string{newest + 1: "does not exist yet: the newest is", hole.From: "is not in the history, which has metadata offsets 0 to"} {
-		if _, err := cl.ImageAsOf(t.Context(), n.Addr, asOfOffset(offset)); err == nil || !strings.Contains(err.Error(), want) {
+	for offset, want := range map[int64]string{
+		newest + 1: "does not exist yet: the newest is", hole.From: "is not in the history, which has metadata offsets 0 to",
+	} {
+		_, err := cl.ImageAsOf(t.Context(), n.Addr, asOfOffset(offset))
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("as of %d: %v, want %q", offset, err, want)
 		}
 	}

@@ -17,7 +17,8 @@ import (
 func (m *member) serveKafka() {
 	// The client connects on first use. It learns the other addresses from the image.
 	peers, err := client.New(client.Config{
-		Controllers: []string{m.peers.advertised()}, ClusterID: m.local.plan.ClusterID, Dial: m.local.cfg.Dial, TLS: m.local.cfg.TLS,
+		Controllers: []string{m.peers.advertised()}, ClusterID: m.local.plan.ClusterID,
+		Dial: m.local.cfg.Dial, TLS: m.local.cfg.TLS,
 	})
 	if err != nil {
 		m.local.logger.Error("cannot serve Kafka's quorum tool", "error", err, "fix", "correct advertised.listeners")

@@ -59,19 +59,24 @@ func (k kafkaClient) describeCluster() *kmsg.DescribeClusterResponse {
 func (k kafkaClient) describeQuorum() *kmsg.DescribeQuorumResponse {
 	k.t.Helper()
 	topic := kmsg.DescribeQuorumRequestTopic{Topic: quorumapi.MetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}
-	return k.send(&kmsg.DescribeQuorumRequest{Version: 2, Topics: []kmsg.DescribeQuorumRequestTopic{topic}}).(*kmsg.DescribeQuorumResponse)
+	return k.send(&kmsg.DescribeQuorumRequest{
+		Version: 2, Topics: []kmsg.DescribeQuorumRequestTopic{topic},
+	}).(*kmsg.DescribeQuorumResponse)
 }
 
 func (k kafkaClient) add(n *quorumtest.Node) error {
 	k.t.Helper()
 	return kerr.ErrorForCode(k.send(&kmsg.AddRaftVoterRequest{
-		VoterID: n.ID, VoterDirectoryID: peerOf(n).Directory, Listeners: []kmsg.AddRaftVoterRequestListener{{Host: n.Name, Port: uint16(n.Port)}},
+		VoterID: n.ID, VoterDirectoryID: peerOf(n).Directory,
+		Listeners: []kmsg.AddRaftVoterRequestListener{{Host: n.Name, Port: uint16(n.Port)}},
 	}).(*kmsg.AddRaftVoterResponse).ErrorCode)
 }
 
 func (k kafkaClient) remove(n *quorumtest.Node) error {
 	k.t.Helper()
-	return kerr.ErrorForCode(k.send(&kmsg.RemoveRaftVoterRequest{VoterID: n.ID, VoterDirectoryID: peerOf(n).Directory}).(*kmsg.RemoveRaftVoterResponse).ErrorCode)
+	return kerr.ErrorForCode(k.send(&kmsg.RemoveRaftVoterRequest{
+		VoterID: n.ID, VoterDirectoryID: peerOf(n).Directory,
+	}).(*kmsg.RemoveRaftVoterResponse).ErrorCode)
 }
 
 func (k kafkaClient) voters() (ids []int32) {
@@ -100,7 +105,8 @@ func TestKafkaClientsChangeTheVotersWithoutABroker(t *testing.T) {
 		active, follower, added := dialKafka(t, c, leader), dialKafka(t, c, other), c.Add(104)
 
 		cluster := follower.describeCluster()
-		if first := cluster.Brokers[0]; cluster.ControllerID != leader.ID || len(cluster.Brokers) != 3 || cluster.ClusterID != leader.Image().ClusterID() ||
+		if first := cluster.Brokers[0]; cluster.ControllerID != leader.ID ||
+			len(cluster.Brokers) != 3 || cluster.ClusterID != leader.Image().ClusterID() ||
 			first.NodeID != leader.ID || fmt.Sprint(first.Host, ":", first.Port) != leader.Addr {
 			t.Errorf("%s leads, but a follower describes %+v", leader.Name, cluster)
 		}
@@ -132,7 +138,8 @@ func TestAWaitingKafkaRequestDoesNotDelayAStop(t *testing.T) {
 		go func() {
 			defer close(ended)
 			resp, err := client.conn.Request(t.Context(), &kmsg.AddRaftVoterRequest{
-				VoterID: 104, VoterDirectoryID: peerOf(learner).Directory, Listeners: []kmsg.AddRaftVoterRequestListener{{Host: learner.Name, Port: uint16(learner.Port)}},
+				VoterID: 104, VoterDirectoryID: peerOf(learner).Directory,
+				Listeners: []kmsg.AddRaftVoterRequestListener{{Host: learner.Name, Port: uint16(learner.Port)}},
 			})
 			if err == nil && resp.(*kmsg.AddRaftVoterResponse).ErrorCode == 0 {
 				t.Error("the request succeeded, although the node does not vote")
@@ -178,10 +185,12 @@ func TestKafkaRequestsNeedTheRightsOfTheirGRPCMethods(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true, AllowIfNoACL: true})
 		added, alice := q.Add(102), q.dialKafka("alice")
 		denied := kerr.ClusterAuthorizationFailed
-		if cluster := alice.describeCluster(); cluster.ErrorCode != denied.Code || cluster.ClusterID != "" || len(cluster.Brokers) > 0 {
+		cluster := alice.describeCluster()
+		if cluster.ErrorCode != denied.Code || cluster.ClusterID != "" || len(cluster.Brokers) > 0 {
 			t.Errorf("without a right: %+v", cluster)
 		}
-		if described := alice.describeQuorum(); described.ErrorCode != denied.Code || len(described.Topics)+len(described.Nodes) > 0 {
+		described := alice.describeQuorum()
+		if described.ErrorCode != denied.Code || len(described.Topics)+len(described.Nodes) > 0 {
 			t.Errorf("without a right: %+v", described)
 		}
 		q.allow("alice", authorizer.Describe, authorizer.Cluster())
@@ -200,13 +209,15 @@ func TestKafkaRequestsNeedTheRightsOfTheirGRPCMethods(t *testing.T) {
 		if !strings.Contains(history, "User:CN=alice") {
 			t.Errorf("the history does not name the user:\n%s", history)
 		}
-		if resp, err := dialKafka(t, q.Cluster, q.Nodes[0]).conn.Request(t.Context(), &kmsg.ApiVersionsRequest{}); err == nil {
+		if resp, err := dialKafka(t, q.Cluster, q.Nodes[0]).conn.Request(t.Context(),
+			&kmsg.ApiVersionsRequest{}); err == nil {
 			t.Errorf("plaintext got %+v", resp)
 		}
 	})
 }
 
-// ApiVersions needs no right. Without a limit, 200 such connections keep Raft from the processors until the leader steps down.
+// ApiVersions needs no right.
+// Without a limit, 200 such connections keep Raft from the processors until the leader steps down.
 func TestPipelinedKafkaRequestsAreServedSlowly(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -233,8 +244,9 @@ func TestOtherKafkaClientsAreClosedAndLogged(t *testing.T) {
 	const needsBroker = "point the client at a broker"
 	apiVersions := string(wire.FormatRequest(&kmsg.ApiVersionsRequest{}, "test", 1))
 	for name, tc := range map[string]struct{ sends, logs string }{
-		"Metadata":         {string(wire.FormatRequest(&kmsg.MetadataRequest{}, "test", 1)), needsBroker},
-		"a newer version":  {string(wire.FormatRequest(&kmsg.RemoveRaftVoterRequest{Version: 1}, "test", 1)), "RemoveRaftVoter has version 1, expected 0 to 0"},
+		"Metadata": {string(wire.FormatRequest(&kmsg.MetadataRequest{}, "test", 1)), needsBroker},
+		"a newer version": {string(wire.FormatRequest(&kmsg.RemoveRaftVoterRequest{Version: 1},
+			"test", 1)), "RemoveRaftVoter has version 1, expected 0 to 0"},
 		"a frame of 8 MiB": {"\x00\x80\x00\x00", "invalid frame size 8388608"},
 		"only ApiVersions": {apiVersions, needsBroker},
 		"half a frame":     {apiVersions + apiVersions[:6], ""},
@@ -261,7 +273,8 @@ func TestOtherKafkaClientsAreClosedAndLogged(t *testing.T) {
 	bubble(t, func(t *testing.T) { // a producer reads the list of APIs, and gives up
 		q := newTLSQuorum(t, 1, "off", access.Settings{})
 		producer := dialKafka(t, q.Cluster, q.Nodes[0])
-		if resp := producer.send(&kmsg.ApiVersionsRequest{Version: 3}).(*kmsg.ApiVersionsResponse); len(resp.ApiKeys) != 5 || len(resp.FinalizedFeatures) == 0 {
+		resp := producer.send(&kmsg.ApiVersionsRequest{Version: 3}).(*kmsg.ApiVersionsResponse)
+		if len(resp.ApiKeys) != 5 || len(resp.FinalizedFeatures) == 0 {
 			t.Errorf("got %+v", resp)
 		}
 		producer.conn.Close()

@@ -70,8 +70,8 @@ func (m *member) failFrozen(err error) {
 		"this node is the leader but its metadata is frozen: %w", err))
 }
 
-// controllerVerified is like raftNode.leaderVerified, but returns zero unless the image has this term's claim. Only then does it
-// contain everything that earlier controllers acknowledged.
+// controllerVerified is like raftNode.leaderVerified, but returns zero unless the image has this term's claim. Only
+// then does it contain everything that earlier controllers acknowledged.
 func (m *member) controllerVerified() time.Time {
 	verified, img := m.raft.leaderVerified(), m.machine.image.Load()
 	if !m.raft.leadsIn(uint64(img.ControllerEpoch()-img.EpochBase())) || m.rollback.reason() != "" {

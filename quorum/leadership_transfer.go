@@ -18,9 +18,9 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// hashicorp/raft rejects every proposal while a leadership transfer is in progress. It does not check that the target is
-// alive, not even when it picks the target itself. A second transfer to an unreachable target blocks on a full channel,
-// and if the leader steps down at that moment, the transfer stays in progress forever (hashicorp/raft#696).
+// hashicorp/raft rejects every proposal while a leadership transfer is in progress. It does not check that the target
+// is alive, not even when it picks the target itself. A second transfer to an unreachable target blocks on a full
+// channel, and if the leader steps down at that moment, the transfer stays in progress forever (hashicorp/raft#696).
 //
 // So this node always names the target, checks it first, and tries once. If the transfer gets stuck anyway, the process
 // exits, because only a restart resets that state. See docs/internals/design/raft.md#transfers.
@@ -124,7 +124,8 @@ func (t *transfers) awaitCaughtUp(candidates []transport.PeerID) (transport.Peer
 	return transport.PeerID{}, errors.Join(reasons...)
 }
 
-// transferUnchecked runs one Raft leadership transfer. It has its own timeout, because Raft may never complete the future.
+// transferUnchecked runs one Raft leadership transfer.
+// It has its own timeout, because Raft may never complete the future.
 func (t *transfers) transferUnchecked(to transport.PeerID) error {
 	timeout := 2*t.raft.ReloadableConfig().ElectionTimeout + transferGrace
 	deadline := time.Now().Add(timeout)

@@ -14,7 +14,8 @@ func requestTransfer(t *testing.T, c *quorumtest.Cluster, leader *quorumtest.Nod
 	t.Helper()
 	conn := c.Conn("tool", leader.Addr)
 	defer conn.Close()
-	_, err := quorumv1.NewQuorumServiceClient(conn).TransferLeadership(t.Context(), &quorumv1.TransferLeadershipRequest{NodeId: to})
+	_, err := quorumv1.NewQuorumServiceClient(conn).TransferLeadership(t.Context(),
+		&quorumv1.TransferLeadershipRequest{NodeId: to})
 	return err
 }
 
@@ -93,7 +94,8 @@ func TestTransferToALearnerIsRefused(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		leader, learner := c.Active(), c.Add(104)
 		c.Net.Cut(c.Others(leader)[0].Name, learner.Name) // the learner catches up, but is not promoted
-		if err := startChange(t, c, changeOf(addVoter, learner))(); err == nil || !strings.Contains(err.Error(), "cannot reach node") {
+		err := startChange(t, c, changeOf(addVoter, learner))()
+		if err == nil || !strings.Contains(err.Error(), "cannot reach node") {
 			t.Fatalf("add: %v, want a timeout that names the connection", err)
 		}
 		mustRefuseTransfer(t, c, leader, learner.ID, "not a voter")
@@ -126,7 +128,8 @@ func TestTransferNeverChoosesAFrozenNode(t *testing.T) {
 	})
 }
 
-// In an idle quorum a voter that has just died has as many entries as a live one, so Raft's own choice may be the dead one.
+// In an idle quorum a voter that has just died has as many entries as a live one, so Raft's own choice may be the dead
+// one.
 func TestTransferWithoutATargetSkipsADeadVoter(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -161,7 +164,8 @@ func TestTargetThatGoesSilentDuringATransferDelaysWritesBriefly(t *testing.T) {
 	})
 }
 
-// This test reproduces hashicorp/raft#696. It runs in real time, because the bug leaks a goroutine, which a bubble forbids.
+// This test reproduces hashicorp/raft#696.
+// It runs in real time, because the bug leaks a goroutine, which a bubble forbids.
 func TestLeaderWithAStuckTransferExits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: waits 6 s in real time")
@@ -189,7 +193,8 @@ func TestLeaderWithAStuckTransferExits(t *testing.T) {
 	mustRegister(t, c, 3)
 }
 
-// A rolling restart: the second follower stops as soon as the first one is back. Raft's backoff has grown to 10 s by then.
+// A rolling restart: the second follower stops as soon as the first one is back.
+// Raft's backoff has grown to 10 s by then.
 func TestReturningFollowerGetsEntriesAtOnce(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {

@@ -140,7 +140,8 @@ func TestStartOnADiskThatCannotBeWrittenEnds(t *testing.T) {
 		c.Crash(n)
 		disks[n.ID].Fail(errors.New("no space left on device"))
 		var stop *exit.Error
-		if err := c.TryStart(n); !errors.As(err, &stop) || stop.Code != exit.CodeBroken || !strings.Contains(stop.Cause, "no space left") {
+		err := c.TryStart(n)
+		if !errors.As(err, &stop) || stop.Code != exit.CodeBroken || !strings.Contains(stop.Cause, "no space left") {
 			t.Fatalf("the start ended with %v, want exit code 70 and the reason", err)
 		}
 		disks[n.ID].Fail(nil)

@@ -110,13 +110,15 @@ func (m *member) createParts(second *identity.SecondQuorum) {
 	m.transfers = &transfers{local: l, raft: r, machine: m.machine, peers: m.peers, watchdog: m.watchdog}
 	m.space = &diskSpace{local: l, raft: r, peers: m.peers, transfers: m.transfers}
 	m.snaps = newSnapshotter(snapshotterConfig{local: l, raft: r, machine: m.machine, metrics: n.metrics})
-	m.successor = newSuccessor(successorConfig{local: l, raft: r, machine: m.machine, peers: m.peers, opened: n.opened}, second)
+	m.successor = newSuccessor(successorConfig{local: l, raft: r, machine: m.machine, peers: m.peers, opened: n.opened},
+		second)
 	m.registry = &registry{local: l, raft: r, machine: m.machine, peers: m.peers, loop: m.loop}
 	m.registrar = newRegistrar(registrarConfig{local: l, raft: r, machine: m.machine, peers: m.peers, loop: m.loop, sawStatus: m.successor.maybeHint})
 	m.voters = newVoters(votersConfig{local: l, raft: r, machine: m.machine, peers: m.peers, loop: m.loop, transfers: m.transfers})
 	m.failover = newFastFailover(fastFailoverConfig{local: l, raft: r, machine: m.machine, watchdog: m.watchdog, leaderLocated: m.registrar.wake.set})
 	m.history = newNodeHistory(nodeHistoryConfig{
-		local: l, raft: r, machine: m.machine, feed: m.feed, peers: m.peers, metrics: n.metrics, logBytes: m.snaps.bytes, diskLow: m.space.low.Load,
+		local: l, raft: r, machine: m.machine, feed: m.feed, peers: m.peers,
+		metrics: n.metrics, logBytes: m.snaps.bytes, diskLow: m.space.low.Load,
 	})
 	m.rollback = newRollback(rollbackConfig{
 		local: l, raft: r, machine: m.machine, feed: m.feed, history: m.history.log(), positions: &n.positions,
@@ -266,7 +268,8 @@ func (m *member) run() {
 	m.raft.serving.Store(true)
 	m.node.mux.HandleRaft(m.raft.layer.Admit)
 	m.local.logger.Info("quorum member started", "raft_id", m.local.self.String(), "cluster_id", m.local.plan.ClusterID,
-		"lineage", m.local.plan.LineageID().String(), "address", m.node.mux.Addr().String(), "metadata_offset", m.machine.image.Load().AppliedOffset())
+		"lineage", m.local.plan.LineageID().String(), "address", m.node.mux.Addr().String(),
+		"metadata_offset", m.machine.image.Load().AppliedOffset())
 }
 
 func (m *member) serve(listener net.Listener) {

@@ -42,14 +42,17 @@ func newMetrics(n *Node) (*metrics, error) {
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 10),
 		}),
 		withoutHistory: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "skiff_history_snapshots_without_total", Help: "Snapshots that were taken although the history could not be written.",
+			Name: "skiff_history_snapshots_without_total",
+			Help: "Snapshots that were taken although the history could not be written.",
 		}),
 	}
 	handlerPanics := prometheus.NewCounterFunc(prometheus.CounterOpts{
-		Name: "skiff_handler_panics_total", Help: "Requests whose handler panicked. This is a bug; the log has the stack trace.",
+		Name: "skiff_handler_panics_total",
+		Help: "Requests whose handler panicked. This is a bug; the log has the stack trace.",
 	}, func() float64 { return float64(n.cfg.Panics.Count()) })
 	for _, c := range append(n.tlsMetrics(),
-		m.appendSeconds, m.appendBytes, m.snapshots, m.snapshotTook, m.withoutHistory, handlerPanics, newGauges(n), newBrokerMetrics(n),
+		m.appendSeconds, m.appendBytes, m.snapshots, m.snapshotTook,
+		m.withoutHistory, handlerPanics, newGauges(n), newBrokerMetrics(n),
 	) {
 		if err := n.cfg.Registerer.Register(c); err != nil {
 			return nil, err
@@ -94,39 +97,49 @@ func newGauges(n *Node) *gauges {
 	g.add("skiff_raft_term", "Current Raft term.", func(_ *Node, s Status) float64 { return float64(s.Term) })
 	g.add("skiff_raft_last_index", "Index of the last entry in the Raft log.", func(_ *Node, s Status) float64 { return float64(s.LastIndex) })
 	g.add("skiff_raft_commit_index", "Index of the last committed Raft entry.", func(_ *Node, s Status) float64 { return float64(s.CommitIndex) })
-	g.add("skiff_raft_applied_index", "Index of the last Raft entry passed to the state machine.", func(_ *Node, s Status) float64 { return float64(s.AppliedIndex) })
+	g.add("skiff_raft_applied_index", "Index of the last Raft entry passed to the state machine.",
+		func(_ *Node, s Status) float64 { return float64(s.AppliedIndex) })
 	g.add("skiff_raft_snapshot_index", "Raft index of the last snapshot.", func(_ *Node, s Status) float64 { return float64(s.SnapshotIndex) })
-	g.add("skiff_raft_log_bytes_since_snapshot", "Bytes appended to the Raft log since the last snapshot.", func(n *Node, _ Status) float64 {
-		return memberValue(n, func(m *member) float64 { return float64(m.snaps.bytes()) })
-	})
-	g.add("skiff_raft_leader_contact_seconds", "Seconds since the last message from the Raft leader; 0 on the leader, -1 if there was none.", contactSeconds)
-	g.add("skiff_image_fault", "1 when this node failed to apply an entry or its metadata differs from the controller's.", func(_ *Node, s Status) float64 { return boolValue(s.Frozen != "") })
+	g.add("skiff_raft_log_bytes_since_snapshot",
+		"Bytes appended to the Raft log since the last snapshot.", func(n *Node, _ Status) float64 {
+			return memberValue(n, func(m *member) float64 { return float64(m.snaps.bytes()) })
+		})
+	g.add("skiff_raft_leader_contact_seconds",
+		"Seconds since the last message from the Raft leader; 0 on the leader, -1 if there was none.", contactSeconds)
+	g.add("skiff_image_fault", "1 when this node failed to apply an entry or its metadata differs from the controller's.",
+		func(_ *Node, s Status) float64 { return boolValue(s.Frozen != "") })
 	g.add("skiff_lineage_unconfirmed", "1 after a restore, while changes are rejected until `skiff quorum confirm`.",
 		imageValue(func(i *fsm.Image) float64 { return boolValue(!i.Confirmed()) }))
 	g.add("skiff_partitions_awaiting", "Partitions that have no leader until their replicas report their logs.",
 		imageValue(func(i *fsm.Image) float64 { return float64(i.NumAwaiting()) }))
-	g.add("skiff_raft_store_stalled", "1 while a Raft store operation has been blocked for more than 2 seconds.", func(n *Node, _ Status) float64 {
-		return memberValue(n, func(m *member) float64 { return boolValue(m.watchdog.stall.Load() != nil) })
-	})
-	g.add("skiff_disk_low", "1 while this node's disk is nearly full and the node avoids being the leader.", func(n *Node, _ Status) float64 {
-		return memberValue(n, func(m *member) float64 { return boolValue(m.space.low.Load()) })
-	})
+	g.add("skiff_raft_store_stalled",
+		"1 while a Raft store operation has been blocked for more than 2 seconds.", func(n *Node, _ Status) float64 {
+			return memberValue(n, func(m *member) float64 { return boolValue(m.watchdog.stall.Load() != nil) })
+		})
+	g.add("skiff_disk_low",
+		"1 while this node's disk is nearly full and the node avoids being the leader.", func(n *Node, _ Status) float64 {
+			return memberValue(n, func(m *member) float64 { return boolValue(m.space.low.Load()) })
+		})
 	g.addArchive()
 	g.addHistory()
 	g.addMembership()
-	g.count("skiff_entries_dropped_total", "Committed entries ignored as stale, for example those of a deposed controller.", func(n *Node, _ Status) float64 {
-		return memberValue(n, func(m *member) float64 { return float64(m.machine.dropped.Load()) })
-	})
+	g.count("skiff_entries_dropped_total",
+		"Committed entries ignored as stale, for example those of a deposed controller.", func(n *Node, _ Status) float64 {
+			return memberValue(n, func(m *member) float64 { return float64(m.machine.dropped.Load()) })
+		})
 	g.add("skiff_controller_epoch", "Controller epoch in this node's metadata.", imageValue(func(i *fsm.Image) float64 { return float64(i.ControllerEpoch()) }))
 	g.add(kafka+"activecontrollercount", "1 on the active controller.", func(_ *Node, s Status) float64 { return boolValue(s.Active) })
-	g.add(kafka+"lastappliedrecordoffset", "Offset of the last metadata record applied on this node.", imageValue(func(i *fsm.Image) float64 { return float64(i.AppliedOffset()) }))
+	g.add(kafka+"lastappliedrecordoffset", "Offset of the last metadata record applied on this node.",
+		imageValue(func(i *fsm.Image) float64 { return float64(i.AppliedOffset()) }))
 	g.add(kafka+"globaltopiccount", "Number of topics in the cluster.", imageValue(func(i *fsm.Image) float64 { return float64(i.NumTopics()) }))
 	g.add(kafka+"globalpartitioncount", "Number of partitions in the cluster.", imageValue(func(i *fsm.Image) float64 { return float64(i.NumPartitions()) }))
 	g.add(kafka+"offlinepartitionscount", "Partitions without a leader.", imageValue(func(i *fsm.Image) float64 { return float64(i.NumLeaderless()) }))
-	g.add(kafka+"preferredreplicaimbalancecount", "Partitions not led by their first replica.", imageValue(func(i *fsm.Image) float64 { return float64(i.NumImbalanced()) }))
+	g.add(kafka+"preferredreplicaimbalancecount", "Partitions not led by their first replica.",
+		imageValue(func(i *fsm.Image) float64 { return float64(i.NumImbalanced()) }))
 	g.add(kafka+"activebrokercount", "Brokers that are not fenced.", imageValue(func(i *fsm.Image) float64 { return float64(i.NumBrokers() - fencedBrokers(i)) }))
 	g.add(kafka+"fencedbrokercount", "Brokers that are fenced.", imageValue(func(i *fsm.Image) float64 { return float64(fencedBrokers(i)) }))
-	g.add("skiff_unwritable_brokers", "Unfenced brokers that report a full or hung log directory.", imageValue(unwritableBrokers))
+	g.add("skiff_unwritable_brokers", "Unfenced brokers that report a full or hung log directory.",
+		imageValue(unwritableBrokers))
 	return g
 }
 
@@ -220,11 +233,17 @@ func newBrokerMetrics(n *Node) *brokerMetrics {
 			"Brokers fenced by this node as the active controller, by reason.", []string{"reason"}, nil),
 		unclean: prometheus.NewDesc("kafka_controller_controllerstats_uncleanleaderelections_total",
 			"Unclean leader elections that this node decided as the active controller. Each may have lost acknowledged records.", nil, nil),
-		moves:    prometheus.NewDesc("skiff_balancer_moves_started_total", "Moves that the balancer started while this node was the active controller.", nil, nil),
-		planned:  prometheus.NewDesc("skiff_balancer_planned_moves", "Moves in the balancer's latest plan that have not started. 0 unless the controller is active.", nil, nil),
-		bytes:    prometheus.NewDesc("skiff_balancer_planned_bytes", "Bytes that the balancer's planned moves would copy. 0 unless the controller is active.", nil, nil),
-		problems: prometheus.NewDesc("skiff_balancer_problems", "Removals, repairs and full directories that the balancer cannot resolve. 0 unless the controller is active.", nil, nil),
-		removing: prometheus.NewDesc("skiff_balancer_removing_brokers", "Brokers that are being removed. 0 unless the controller is active.", nil, nil),
+		moves: prometheus.NewDesc("skiff_balancer_moves_started_total",
+			"Moves that the balancer started while this node was the active controller.", nil, nil),
+		planned: prometheus.NewDesc("skiff_balancer_planned_moves",
+			"Moves in the balancer's latest plan that have not started. 0 unless the controller is active.", nil, nil),
+		bytes: prometheus.NewDesc("skiff_balancer_planned_bytes",
+			"Bytes that the balancer's planned moves would copy. 0 unless the controller is active.", nil, nil),
+		problems: prometheus.NewDesc("skiff_balancer_problems",
+			"Removals, repairs and full directories that the balancer cannot resolve. 0 unless the controller is active.",
+			nil, nil),
+		removing: prometheus.NewDesc("skiff_balancer_removing_brokers",
+			"Brokers that are being removed. 0 unless the controller is active.", nil, nil),
 		herd: prometheus.NewDesc("skiff_broker_closings_in_herd_total",
 			"Broker sessions that closed in a mass disconnect; fast fencing is skipped for these.", nil, nil),
 	}
@@ -256,7 +275,8 @@ func (b *brokerMetrics) Collect(out chan<- prometheus.Metric) {
 	out <- prometheus.MustNewConstMetric(b.problems, prometheus.GaugeValue, float64(balance.Problems))
 	out <- prometheus.MustNewConstMetric(b.removing, prometheus.GaugeValue, float64(balance.Removing))
 	for r, n := range counts.Probes {
-		out <- prometheus.MustNewConstMetric(b.probes, prometheus.CounterValue, float64(n), controller.ProbeResult(r).String())
+		out <- prometheus.MustNewConstMetric(b.probes, prometheus.CounterValue,
+			float64(n), controller.ProbeResult(r).String())
 	}
 	for r, n := range counts.Fencings {
 		out <- prometheus.MustNewConstMetric(b.fencings, prometheus.CounterValue, float64(n), active.Fencing(r).String())
@@ -293,16 +313,18 @@ func (g *gauges) addHistory() {
 		historyValue(func(s *HistoryStatus) float64 { return boolValue(s.Fault != nil) }))
 	g.add("skiff_history_holes", "Gaps in this node's metadata history that are not yet filled from other nodes.",
 		historyValue(func(s *HistoryStatus) float64 { return float64(len(s.Holes)) }))
-	g.add("skiff_history_missing_records", "Metadata records missing in the gaps of this node's history.", historyValue(func(s *HistoryStatus) float64 {
-		missing := int64(0)
-		for _, h := range s.Holes {
-			missing += h.Next - h.From
-		}
-		return float64(missing)
-	}))
-	g.count("skiff_history_refused_total", "History downloads from other nodes that failed verification.", func(n *Node, _ Status) float64 {
-		return memberValue(n, func(m *member) float64 { return float64(m.history.backfill.Refused()) })
-	})
+	g.add("skiff_history_missing_records",
+		"Metadata records missing in the gaps of this node's history.", historyValue(func(s *HistoryStatus) float64 {
+			missing := int64(0)
+			for _, h := range s.Holes {
+				missing += h.Next - h.From
+			}
+			return float64(missing)
+		}))
+	g.count("skiff_history_refused_total",
+		"History downloads from other nodes that failed verification.", func(n *Node, _ Status) float64 {
+			return memberValue(n, func(m *member) float64 { return float64(m.history.backfill.Refused()) })
+		})
 }
 
 func historyValue(read func(*HistoryStatus) float64) func(*Node, Status) float64 {

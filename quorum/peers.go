@@ -208,7 +208,8 @@ func (p *peers) problemsText() string {
 	problems := p.raft.layer.Problems()
 	lines := make([]string, 0, len(problems))
 	for peer, problem := range problems {
-		lines = append(lines, fmt.Sprintf("; peer %d unreachable since %s: %v", peer.NodeID, problem.Since.UTC().Format(time.RFC3339),
+		lines = append(lines, fmt.Sprintf("; peer %d unreachable since %s: %v",
+			peer.NodeID, problem.Since.UTC().Format(time.RFC3339),
 			strings.ReplaceAll(problem.Err.Error(), "\n", "; ")))
 	}
 	slices.Sort(lines)
@@ -243,7 +244,8 @@ func (p *peers) exitIfWrongCluster(problems map[transport.PeerID]transport.Probl
 	for _, peer := range p.raft.voters() {
 		voters++
 		var refused *transport.RefusedError
-		if errors.As(problems[peer].Err, &refused) && refused.Result == transport.WrongCluster && p.book.IsGiven(refused.Address) {
+		if errors.As(problems[peer].Err, &refused) &&
+			refused.Result == transport.WrongCluster && p.book.IsGiven(refused.Address) {
 			strangers[refused.Theirs.ClusterID]++
 		}
 	}

@@ -57,7 +57,8 @@ func (s *service) RegisterController(ctx context.Context, req *quorumv1.Register
 		return nil, err
 	}
 	cause := &metadatav1.Cause{Principal: "controller", RequestKind: "RegisterController", ClientAddress: callerOf(ctx)}
-	_, offset, err := active.DoAllowStale(ctx, m.loop, controller.RegisterController, registration, cause, fsm.RandomUUID(rand.Reader))
+	_, offset, err := active.DoAllowStale(ctx, m.loop,
+		controller.RegisterController, registration, cause, fsm.RandomUUID(rand.Reader))
 	if err != nil {
 		return nil, m.peers.refusalOf(err)
 	}
@@ -182,7 +183,8 @@ func (p *peers) readHints() {
 	others := p.raft.otherServers()
 	missing := func(peer transport.PeerID) bool { return hints[peer].address == "" }
 	applied, last := p.machine.index.Load(), p.raft.LastIndex()
-	for index := last; index > applied && last-index < hintsMax && slices.ContainsFunc(others, missing) && p.ctx.Err() == nil; index-- {
+	for index := last; index > applied && last-index < hintsMax &&
+		slices.ContainsFunc(others, missing) && p.ctx.Err() == nil; index-- {
 		var log raft.Log
 		if err := p.raft.store.GetLog(index, &log); err != nil {
 			break // reached the start of the log
@@ -255,7 +257,8 @@ func (p *peers) authenticate(who transport.PeerID, address string) error {
 	ctx, cancel := context.WithTimeout(p.ctx, statusTimeout)
 	defer cancel()
 	nonce := fsm.RandomUUID(rand.Reader)
-	proof, err := quorumv1.NewQuorumServiceClient(conn).ProveAddress(ctx, &quorumv1.ProveAddressRequest{Address: address, Nonce: nonce.Bytes()})
+	proof, err := quorumv1.NewQuorumServiceClient(conn).ProveAddress(ctx,
+		&quorumv1.ProveAddressRequest{Address: address, Nonce: nonce.Bytes()})
 	if err != nil {
 		return fmt.Errorf("no proof of the address: %.200q", status.Convert(err).Message())
 	}
@@ -286,7 +289,8 @@ func (s *service) ProveAddress(ctx context.Context, req *quorumv1.ProveAddressRe
 	address := req.GetAddress()
 	planned := address != "" && address == m.local.plan.AddressOf(m.local.self)
 	if !planned && !slices.Contains(m.peers.candidates(local), address) {
-		return nil, status.Errorf(codes.FailedPrecondition, "node %d advertises %s, not %.100q", m.local.self.NodeID, m.peers.advertised(), address)
+		return nil, status.Errorf(codes.FailedPrecondition, "node %d advertises %s, not %.100q",
+			m.local.self.NodeID, m.peers.advertised(), address)
 	}
 	return &quorumv1.ProveAddressResponse{PublicKey: key.Public(), Signature: key.SignAddress(address, nonce)}, nil
 }

@@ -190,7 +190,8 @@ func TestOverriddenAddressIsForDialingOnly(t *testing.T) {
 	})
 }
 
-// Another program listens at the leader's old address. Only the address that the leader used last shows that it is dead.
+// Another program listens at the leader's old address.
+// Only the address that the leader used last shows that it is dead.
 func TestKilledLeaderThatHadMovedIsReplacedBeforeATimeout(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -292,7 +293,8 @@ func (r relocation) run(t *testing.T) {
 		time.Sleep(time.Until(resolves) - time.Millisecond)
 		if r.unresolved > time.Minute {
 			s := c.Nodes[0].Status()
-			if !strings.Contains(s.NotReady, "peer 102 unreachable") || !strings.Contains(s.NotRegistered, "c2:9094: no such host") {
+			if !strings.Contains(s.NotReady, "peer 102 unreachable") ||
+				!strings.Contains(s.NotRegistered, "c2:9094: no such host") {
 				t.Errorf("the status has %q and %q, want the peer and the DNS error", s.NotReady, s.NotRegistered)
 			}
 		}

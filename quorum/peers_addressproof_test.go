@@ -45,8 +45,12 @@ func (i *impostor) ProveAddress(context.Context, *quorumv1.ProveAddressRequest) 
 	return i.proof, nil
 }
 
-func (*impostor) RegisterController(context.Context, *quorumv1.RegisterControllerRequest) (*quorumv1.RegisterControllerResponse, error) {
-	s, err := status.New(codes.PermissionDenied, "removed").WithDetails(&quorumv1.Excluded{Reason: quorumv1.Exclusion_EXCLUSION_NOT_A_MEMBER})
+func (*impostor) RegisterController(
+	context.Context, *quorumv1.RegisterControllerRequest,
+) (*quorumv1.RegisterControllerResponse, error) {
+	s, err := status.New(codes.PermissionDenied, "removed").WithDetails(&quorumv1.Excluded{
+		Reason: quorumv1.Exclusion_EXCLUSION_NOT_A_MEMBER,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +60,9 @@ func (*impostor) RegisterController(context.Context, *quorumv1.RegisterControlle
 func (i *impostor) handshake(conn net.Conn) error {
 	defer conn.Close()
 	return transport.AcceptHandshake(conn, func(p transport.Preamble) transport.Response {
-		r := transport.Response{Handshake: p.Handshake, Self: transport.PeerID{NodeID: i.status.GetNodeId(), Directory: fsm.UUID(i.status.GetDirectoryId())}}
+		r := transport.Response{Handshake: p.Handshake, Self: transport.PeerID{
+			NodeID: i.status.GetNodeId(), Directory: fsm.UUID(i.status.GetDirectoryId()),
+		}}
 		if i.armed.Load() && i.attack == "successor" {
 			r.Handshake, r.Result = descendant(r), transport.LineageBehind
 		}
@@ -70,11 +76,13 @@ func (i *impostor) replace(t *testing.T, c *quorumtest.Cluster, n *quorumtest.No
 	conn := c.Conn("stranger", n.Addr)
 	defer conn.Close()
 	node, s, who := quorumv1.NewQuorumServiceClient(conn), stranger{c.Net.Host("stranger")}, peerOf(n)
-	_, err := node.ProveAddress(t.Context(), &quorumv1.ProveAddressRequest{Address: "stranger:1", Nonce: fsm.UUID{1}.Bytes()})
+	_, err := node.ProveAddress(t.Context(),
+		&quorumv1.ProveAddressRequest{Address: "stranger:1", Nonce: fsm.UUID{1}.Bytes()})
 	if status.Code(err) != codes.FailedPrecondition {
 		t.Fatalf("the proof of a foreign address: got %v, want a refusal", err)
 	}
-	if i.proof, err = node.ProveAddress(t.Context(), &quorumv1.ProveAddressRequest{Address: n.Addr, Nonce: fsm.UUID{1}.Bytes()}); err != nil {
+	if i.proof, err = node.ProveAddress(t.Context(),
+		&quorumv1.ProveAddressRequest{Address: n.Addr, Nonce: fsm.UUID{1}.Bytes()}); err != nil {
 		t.Fatal(err)
 	}
 	if i.status, err = node.Status(t.Context(), &quorumv1.StatusRequest{}); err != nil {

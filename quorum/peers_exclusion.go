@@ -23,7 +23,8 @@ import (
 
 // belongs reports whether a directory is in the latest configuration, or is about to be added.
 func (r *registry) belongs(who transport.PeerID) bool {
-	if target, ok := r.machine.image.Load().QuorumVoter(who.NodeID); ok && !target.Removed() && target.DirectoryID == who.Directory {
+	target, ok := r.machine.image.Load().QuorumVoter(who.NodeID)
+	if ok && !target.Removed() && target.DirectoryID == who.Directory {
 		return true
 	}
 	return who == r.self || slices.Contains(r.raft.otherServers(), who)
@@ -102,7 +103,8 @@ func (r *registrar) exclusionIn(response error) *exit.Error {
 		switch excluded.GetReason() {
 		case quorumv1.Exclusion_EXCLUSION_NOT_A_MEMBER:
 			return exit.Unusable("`skiff history` shows the change; to bring the node back, start it with an empty directory and run `skiff quorum add ID@HOST:PORT` or `skiff quorum replace ID`",
-				"node %d with the directory %s (id %s) is no longer a member of the quorum: it was removed or replaced", r.self.NodeID, r.cfg.DataDir, r.self.Directory)
+				"node %d with the directory %s (id %s) is no longer a member of the quorum: it was removed or replaced",
+				r.self.NodeID, r.cfg.DataDir, r.self.Directory)
 		case quorumv1.Exclusion_EXCLUSION_DUPLICATE_DIRECTORY:
 			return exit.Refused("do not start this copy again; for another node, use an empty directory and a new node.id",
 				"%s is a copy of a directory that is in use: %s", r.cfg.DataDir, s.Message())
@@ -117,13 +119,16 @@ func (r *registrar) exclusionIn(response error) *exit.Error {
 func (r *registrar) authenticateExclusion(sender peerStatus, found []peerStatus) error {
 	err := r.peers.authenticate(sender.peer(), sender.address)
 	if err == nil || slices.ContainsFunc(found, func(f peerStatus) bool {
-		return f.address != sender.address && f.status.GetActiveController() == sender.address && r.peers.authenticate(f.peer(), f.address) == nil
+		return f.address != sender.address && f.status.GetActiveController() == sender.address &&
+			r.peers.authenticate(f.peer(), f.address) == nil
 	}) {
 		return nil
 	}
 	if suppressed, due := r.exclusionLog.Allow("exclusion"); due {
-		r.logger.Warn("an unverified peer reports that this node was removed or is a copy; ignoring it", "address", sender.address, "error", err,
-			"suppressed", suppressed, "fix", "if that is true, stop this node; or add the address to controller.quorum.bootstrap.servers")
+		r.logger.Warn("an unverified peer reports that this node was removed or is a copy; ignoring it",
+			"address", sender.address, "error", err,
+			"suppressed", suppressed,
+			"fix", "if that is true, stop this node; or add the address to controller.quorum.bootstrap.servers")
 	}
 	return err
 }

@@ -187,7 +187,8 @@ func (r *registrar) recordOwn() error {
 	ctx, cancel := context.WithTimeout(r.ctx, registerTimeout)
 	defer cancel()
 	cause := &metadatav1.Cause{Principal: "controller", RequestKind: "RegisterController"}
-	_, offset, err := active.DoAllowStale(ctx, r.loop, controller.RegisterController, r.peers.own(), cause, fsm.RandomUUID(rand.Reader))
+	_, offset, err := active.DoAllowStale(ctx, r.loop, controller.RegisterController,
+		r.peers.own(), cause, fsm.RandomUUID(rand.Reader))
 	if err == nil {
 		r.recordedAt = offset
 	}
@@ -237,7 +238,8 @@ func (r *registrar) requestRegistration(address string, registration *metadatav1
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(r.ctx, registerTimeout)
 	defer cancel()
-	resp, err := quorumv1.NewQuorumServiceClient(conn).RegisterController(ctx, &quorumv1.RegisterControllerRequest{Registration: registration})
+	resp, err := quorumv1.NewQuorumServiceClient(conn).RegisterController(ctx,
+		&quorumv1.RegisterControllerRequest{Registration: registration})
 	return resp.GetMetadataOffset(), err
 }
 
@@ -254,7 +256,8 @@ func (r *registrar) failed(err error) {
 		return
 	}
 	r.warned = true
-	r.logger.Warn("this node cannot register with the active controller", "address", r.peers.advertised(), "since", now.since.UTC().Format(time.RFC3339),
+	r.logger.Warn("this node cannot register with the active controller",
+		"address", r.peers.advertised(), "since", now.since.UTC().Format(time.RFC3339),
 		"error", err)
 }
 

@@ -173,7 +173,8 @@ func answerOf(future raft.ApplyFuture) active.Answer {
 // isNotAppended reports whether err guarantees that the entry is not in the log. ErrLeadershipLost and ErrRaftShutdown
 // do not.
 func isNotAppended(err error) bool {
-	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) || errors.Is(err, raft.ErrLeadershipTransferInProgress)
+	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) ||
+		errors.Is(err, raft.ErrLeadershipTransferInProgress)
 }
 
 // close fails all pending proposals and waits for the goroutines. Raft may still be running.

@@ -79,7 +79,8 @@ func readStoppedNode(t *testing.T) {
 	}
 	sameContents(t, before, contents(t, n.Dir))
 	if d.Image.Digest() != img.Digest() || d.Image.NextOffset() != img.NextOffset() {
-		t.Errorf("the disk has %d %s, the node had %d %s", d.Image.NextOffset(), d.Image.Digest(), img.NextOffset(), img.Digest())
+		t.Errorf("the disk has %d %s, the node had %d %s",
+			d.Image.NextOffset(), d.Image.Digest(), img.NextOffset(), img.Digest())
 	}
 	// The disk alone cannot prove that the last registration is committed.
 	if d.Unknown != 1 || d.Committed.NextOffset() != img.NextOffset()-1 || d.SnapshotIndex != 1 {
@@ -101,7 +102,8 @@ func TestDiskWithoutASnapshotOrALog(t *testing.T) {
 		if err := os.Remove(filepath.Join(n.Dir, "raft", "raft.db")); err != nil {
 			t.Fatal(err)
 		}
-		if d, err := raftstore.ReadDisk(n.Dir); err != nil || !errors.Is(d.Trouble, raftstore.ErrNoRaftLog) || d.Image.AppliedOffset() != 0 {
+		if d, err := raftstore.ReadDisk(n.Dir); err != nil ||
+			!errors.Is(d.Trouble, raftstore.ErrNoRaftLog) || d.Image.AppliedOffset() != 0 {
 			t.Errorf("without a log: %+v, %v", d, err)
 		}
 		if err := os.RemoveAll(filepath.Join(n.Dir, "raft", "snapshots")); err != nil {

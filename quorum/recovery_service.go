@@ -49,7 +49,8 @@ func (s *recoveryService) Inspect(ctx context.Context, req *quorumv1.InspectRequ
 	m := n.member.Load()
 	for _, p := range out.GetBrokers() {
 		// A node that has not detected a rollback may just be behind a broker, so it compares only offsets that it has.
-		overlaps := p.GetAgeMs() <= rollbackTTL.Milliseconds() && p.GetApplied().GetNextMetadataOffset() <= out.GetStatus().GetNextMetadataOffset()
+		overlaps := p.GetAgeMs() <= rollbackTTL.Milliseconds() &&
+			p.GetApplied().GetNextMetadataOffset() <= out.GetStatus().GetNextMetadataOffset()
 		p.Lost = m != nil && (overlaps || out.GetStatus().GetRolledBack() != "") && m.rollback.lacksPosition(ctx, p)
 	}
 	return out, nil
@@ -68,7 +69,8 @@ func (n *Node) summarizeDisk(ctx context.Context) (*quorumv1.DiskSummary, error)
 	}
 	summary, err := state.Summary(n.cfg.DataDir, applied)
 	for _, m := range summary.GetMembers() {
-		if address := n.book.Public(transport.PeerID{NodeID: m.GetNodeId(), Directory: fsm.UUID(m.GetDirectoryId())}); address != "" {
+		address := n.book.Public(transport.PeerID{NodeID: m.GetNodeId(), Directory: fsm.UUID(m.GetDirectoryId())})
+		if address != "" {
 			m.Addresses = []string{address}
 		}
 	}
@@ -232,7 +234,8 @@ func (s *recoveryService) UploadCopy(stream grpc.ClientStreamingServer[quorumv1.
 	}
 	to := s.node.relays.remove(func(r relay) bool { return r.brokerID == part.GetBrokerId() })
 	if to == nil {
-		return status.Errorf(codes.FailedPrecondition, "no recovery is waiting for the metadata of broker %d", part.GetBrokerId())
+		return status.Errorf(codes.FailedPrecondition, "no recovery is waiting for the metadata of broker %d",
+			part.GetBrokerId())
 	}
 	for err == nil {
 		if _, err = to.Write(part.GetData()); err == nil {
@@ -272,7 +275,8 @@ func (r *relays) receive(ctx context.Context, brokerID int32, to io.Writer) erro
 	defer r.remove(own)
 	timer := time.AfterFunc(uploadTimeout, func() {
 		if r.remove(own) != nil {
-			pipe.CloseWithError(status.Errorf(codes.DeadlineExceeded, "broker %d did not send its metadata within %s", brokerID, uploadTimeout))
+			pipe.CloseWithError(status.Errorf(codes.DeadlineExceeded, "broker %d did not send its metadata within %s",
+				brokerID, uploadTimeout))
 		}
 	})
 	defer timer.Stop()

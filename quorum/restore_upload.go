@@ -39,7 +39,8 @@ func (s *service) StageSnapshot(stream stageStream) error {
 	if err != nil {
 		return err
 	}
-	s.node.logger.Info("restore snapshot upload finished", "plan", id.String(), "bytes", want.SizeBytes, "digest", want.Digest, "refusal", refused)
+	s.node.logger.Info("restore snapshot upload finished",
+		"plan", id.String(), "bytes", want.SizeBytes, "digest", want.Digest, "refusal", refused)
 	return stream.SendAndClose(&quorumv1.StageSnapshotResponse{Status: s.node.statusProto(), Refusal: refused})
 }
 
@@ -74,7 +75,8 @@ func (s *staging) enter(ctx context.Context) (older <-chan struct{}, err error) 
 
 func (s *staging) leave() { <-s.slot }
 
-var errNewerRestore = status.Error(codes.Aborted, "upload cancelled: another restore is sending a snapshot to this node")
+var errNewerRestore = status.Error(codes.Aborted,
+	"upload cancelled: another restore is sending a snapshot to this node")
 
 // stage receives the snapshot unless the node already has it.
 func (n *Node) stage(stream stageStream, planID string, want identity.Snapshot, recovery bool) (refusal string, err error) {

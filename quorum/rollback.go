@@ -63,7 +63,8 @@ type rollback struct {
 
 func newRollback(c rollbackConfig) *rollback {
 	return &rollback{
-		rollbackConfig: c, brokerAhead: make(signal, 1), brokerReported: make(signal, 1), entryLookups: make(chan struct{}, entryLookupsMax),
+		rollbackConfig: c, brokerAhead: make(signal, 1), brokerReported: make(signal, 1),
+		entryLookups: make(chan struct{}, entryLookupsMax),
 	}
 }
 
@@ -92,7 +93,8 @@ func (r *rollback) check() bool {
 	}
 	img := r.machine.image.Load()
 	reason := fmt.Sprintf("the quorum's disks were rolled back: broker %d has metadata offset %d of controller epoch %d, which this quorum lacks (it is at offset %d, epoch %d)",
-		p.GetBrokerId(), p.GetApplied().GetNextMetadataOffset()-1, p.GetApplied().GetControllerEpoch(), img.AppliedOffset(), img.ControllerEpoch())
+		p.GetBrokerId(), p.GetApplied().GetNextMetadataOffset()-1,
+		p.GetApplied().GetControllerEpoch(), img.AppliedOffset(), img.ControllerEpoch())
 	if r.rolledBack.Swap(&reason) == nil {
 		r.logger.Error("committed metadata is missing; this node will not act as the controller", "reason", reason,
 			"fix", "run `skiff quorum recover --dry-run`; but if no disk was restored, stop that broker or add its certificate to tls.denied.peers")
@@ -154,14 +156,16 @@ func (r *rollback) expiry() <-chan time.Time {
 // reconnects and reports about once a second.
 const coldStartWait = 3 * time.Second
 
-// isColdStart reports whether the quorum may have had no active controller since this process started. It has had one if
-// the process is registered, or if the last leader that it heard from has claimed. Registering alone can take seconds.
+// isColdStart reports whether the quorum may have had no active controller since this process started. It has had one
+// if the process is registered, or if the last leader that it heard from has claimed.
+// Registering alone can take seconds.
 func (r *rollback) isColdStart() bool {
 	img := r.machine.image.Load()
 	if self, ok := img.Controller(r.self.NodeID); ok && self.IncarnationID == r.incarnation {
 		return false
 	}
-	if term := r.raft.network.Heard().Term; img.ClaimOffset() >= 0 && term == uint64(img.ControllerEpoch()-img.EpochBase()) {
+	term := r.raft.network.Heard().Term
+	if img.ClaimOffset() >= 0 && term == uint64(img.ControllerEpoch()-img.EpochBase()) {
 		return false
 	}
 	return img.ClaimOffset() >= 0 || r.logHasClaim() // brokers receive nothing before the first claim of a lineage
@@ -183,7 +187,8 @@ func (r *rollback) awaitBrokerPositions(term uint64) {
 		select {
 		case <-r.brokerReported:
 		case <-timeout:
-			r.logger.Warn("brokers did not report after the restart of the quorum; continuing without them", "brokers", missing, "duration", coldStartWait)
+			r.logger.Warn("brokers did not report after the restart of the quorum; continuing without them",
+				"brokers", missing, "duration", coldStartWait)
 			return
 		case <-r.ctx.Done():
 			return
@@ -241,7 +246,8 @@ func (r *rollback) lacksPosition(ctx context.Context, p *quorumv1.BrokerPosition
 	other, err := r.hasOtherEntry(ctx, applied, p.GetLastBatchTimeMs())
 	if err != nil && ctx.Err() == nil {
 		if suppressed, due := r.lookupLog.Allow("lookup"); due {
-			r.logger.Warn("could not compare a broker's metadata with the history", "metadata_offset", applied.Next-1, "error", err, "suppressed", suppressed)
+			r.logger.Warn("could not compare a broker's metadata with the history",
+				"metadata_offset", applied.Next-1, "error", err, "suppressed", suppressed)
 		}
 	}
 	return other

@@ -8,7 +8,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// Raft rejects barriers during a transfer. If the transfer fails, the node still leads, so it must still check for a rollback.
+// Raft rejects barriers during a transfer.
+// If the transfer fails, the node still leads, so it must still check for a rollback.
 func TestRollbackCheckOutlastsAFailedTransfer(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {

@@ -66,7 +66,8 @@ func benchmarkApply(b *testing.B, m *machineUnderTest, beside func(raft.FSMSnaps
 	cycles := int(after.NumGC - before.NumGC)
 	b.ReportMetric(float64(cycles)/float64(b.N), "gc-cycles/op")
 	if cycles > 0 { // the latest pauses are first, and at most 256 are kept
-		b.ReportMetric(float64(slices.Max(after.Pause[:min(cycles, len(after.Pause))]).Microseconds())/1000, "gc-pause-max-ms")
+		b.ReportMetric(float64(slices.Max(after.Pause[:min(cycles, len(after.Pause))]).Microseconds())/1000,
+			"gc-pause-max-ms")
 	}
 	slices.Sort(took)
 	for _, p := range []float64{50, 99.9, 100} {
@@ -116,14 +117,18 @@ func millionPartitions(b *testing.B) *machineUnderTest {
 	m.claim(b)
 	for id := range int32(3) {
 		epoch := m.image.Load().NextOffset()
-		m.mustApply(b, m.registers(id+1), &metadatav1.Record{Kind: &metadatav1.Record_BrokerRegistrationChange{BrokerRegistrationChange: &metadatav1.BrokerRegistrationChange{
-			BrokerId: id + 1, BrokerEpoch: epoch, Fenced: proto.Bool(false),
-		}}})
+		m.mustApply(b,
+			m.registers(id+
+				1), &metadatav1.Record{Kind: &metadatav1.Record_BrokerRegistrationChange{BrokerRegistrationChange: &metadatav1.BrokerRegistrationChange{
+				BrokerId: id + 1, BrokerEpoch: epoch, Fenced: proto.Bool(false),
+			}}})
 	}
 	var records []*metadatav1.Record
 	for t := range uint64(millionTopics) {
 		id := topicOf(t)
-		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: fmt.Sprintf("topic-%d", t), TopicId: id}}})
+		records = append(records, &metadatav1.Record{
+			Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: fmt.Sprintf("topic-%d", t), TopicId: id}},
+		})
 		for p := range int32(partitionsOfTopic) {
 			records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
 				TopicId: id, PartitionId: p, Replicas: []int32{1, 2, 3}, Isr: []int32{1, 2, 3}, Leader: 1,

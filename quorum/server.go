@@ -19,7 +19,8 @@ import (
 
 // serveUnformatted serves the QuorumService before init. All other services fail with UNFORMATTED.
 func (n *Node) serveUnformatted() *grpc.Server {
-	server := grpc.NewServer(append(rpc.ServerOptions(n.Image, n.cfg.Panics, n.authorizer), grpc.UnknownServiceHandler(answerUnformatted))...)
+	server := grpc.NewServer(append(rpc.ServerOptions(n.Image, n.cfg.Panics, n.authorizer),
+		grpc.UnknownServiceHandler(answerUnformatted))...)
 	services := n.authorizer.Registrar(server)
 	quorumv1.RegisterQuorumServiceServer(services, &service{node: n})
 	quorumv1.RegisterRecoveryServiceServer(services, &recoveryService{node: n})
@@ -33,7 +34,8 @@ func (n *Node) serveUnformatted() *grpc.Server {
 }
 
 func answerUnformatted(any, grpc.ServerStream) error {
-	return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED, "this quorum node is not initialised", "")
+	return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED,
+		"this quorum node is not initialised", "")
 }
 
 // newServer returns the gRPC server of an initialised node.
@@ -47,7 +49,8 @@ func (m *member) newServer() *grpc.Server {
 	rpc.RegisterServices(services, rpc.Deps{
 		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: rpcView{m.raft, m.machine, m.peers},
 		DiskFullReason: m.space.refusal, Observers: m.observers, Logger: m.local.logger.Named("rpc"),
-		TokenSecret: m.local.cfg.Defaults.Tokens.SecretKey, LeaderVerified: m.controllerVerified, HasDiverged: m.rollback.hasDiverged, Panics: m.local.cfg.Panics,
+		TokenSecret: m.local.cfg.Defaults.Tokens.SecretKey, LeaderVerified: m.controllerVerified,
+		HasDiverged: m.rollback.hasDiverged, Panics: m.local.cfg.Panics,
 		CheckLockout: m.checkLockout, BrokerName: m.node.certificates().BrokerName,
 	})
 	return server
@@ -83,7 +86,8 @@ func (v rpcView) Fault() string {
 // conclude that its disk is lost.
 func ServeRefusal(ctx context.Context, cfg Config, listener net.Listener, refusal *quorumv1.NodeRefusal) error {
 	cfg = cfg.withDefaults()
-	response, err := status.Newf(codes.Unavailable, "node %d refuses to run: %s", cfg.NodeID, refusal.GetCause()).WithDetails(refusal)
+	response, err := status.Newf(codes.Unavailable, "node %d refuses to run: %s",
+		cfg.NodeID, refusal.GetCause()).WithDetails(refusal)
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}

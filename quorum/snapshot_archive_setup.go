@@ -42,7 +42,8 @@ func (m *member) newArchive() *archive.Archive {
 		return nil
 	}
 	return archive.New(archive.Config{
-		Dir: c.Dir, NodeID: m.local.self.NodeID, Interval: c.Interval, RetentionCount: max(c.RetentionCount, 0), RetentionAge: c.RetentionAge,
+		Dir: c.Dir, NodeID: m.local.self.NodeID, Interval: c.Interval,
+		RetentionCount: max(c.RetentionCount, 0), RetentionAge: c.RetentionAge,
 		Image: m.imageToArchive, Logger: m.local.logger.Named("archive"),
 	})
 }
@@ -65,9 +66,11 @@ func (g *gauges) addArchive() {
 	g.add("skiff_snapshot_archive_enabled", "1 if snapshot archiving is enabled.", func(_ *Node, s Status) float64 { return boolValue(s.Archive != nil) })
 	g.add("skiff_snapshot_archive_failing", "1 when the last attempt to archive a snapshot failed.",
 		archiveValue(func(s *archive.Status) float64 { return boolValue(s.Failing) }))
-	g.add("skiff_snapshot_archive_last_success_timestamp_seconds", "Unix time of the last successful archive run; 0 if there was none since the node started.",
+	g.add("skiff_snapshot_archive_last_success_timestamp_seconds",
+		"Unix time of the last successful archive run; 0 if there was none since the node started.",
 		archiveValue(func(s *archive.Status) float64 { return unixSeconds(s.LastSuccess) }))
-	g.add("skiff_snapshot_archive_last_error_timestamp_seconds", "Unix time of the last failed archive run; 0 if there was none since the node started.",
+	g.add("skiff_snapshot_archive_last_error_timestamp_seconds",
+		"Unix time of the last failed archive run; 0 if there was none since the node started.",
 		archiveValue(func(s *archive.Status) float64 { return unixSeconds(s.LastErrorAt) }))
 	g.add("skiff_snapshot_archive_metadata_offset", "Metadata offset of the newest archived snapshot.",
 		archiveValue(func(s *archive.Status) float64 { return float64(s.LastOffset) }))

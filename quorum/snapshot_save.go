@@ -61,7 +61,8 @@ type imageSender func(ctx context.Context, slots chan struct{}, asOf *quorumv1.A
 func (m *member) sendImage(ctx context.Context, slots chan struct{}, asOf *quorumv1.AsOf, send func(*fsm.Image, *snapshotSave) error) error {
 	if f := m.machine.fault.Load(); f != nil {
 		return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_FROZEN,
-			fmt.Sprintf("node %d cannot save a snapshot because its metadata is faulty: %v", m.local.self.NodeID, f), m.peers.leaderAddress())
+			fmt.Sprintf("node %d cannot save a snapshot because its metadata is faulty: %v",
+				m.local.self.NodeID, f), m.peers.leaderAddress())
 	}
 	if m.feed.Image() == nil {
 		return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED,

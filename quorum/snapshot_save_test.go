@@ -39,10 +39,12 @@ func fill(t *testing.T, c *quorumtest.Cluster) {
 	for id := int32(1); id <= 60; id++ {
 		req := &controllerv1.RegisterRequest{
 			Features: fsm.FeaturesProto(fsm.Supported()),
-			BrokerId: id, IncarnationId: idOf(1, id).Bytes(), PreviousBrokerEpoch: -1, Directories: [][]byte{idOf(2, id).Bytes()}, Rack: &rack,
+			BrokerId: id, IncarnationId: idOf(1, id).Bytes(), PreviousBrokerEpoch: -1,
+			Directories: [][]byte{idOf(2, id).Bytes()}, Rack: &rack,
 			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 10000 + uint32(id)}},
 		}
-		if _, _, err := active.Do(t.Context(), c.Active().Loop(), controller.RegisterBroker, req, &metadatav1.Cause{Principal: "test"}, idOf(3, id)); err != nil {
+		if _, _, err := active.Do(t.Context(), c.Active().Loop(), controller.RegisterBroker,
+			req, &metadatav1.Cause{Principal: "test"}, idOf(3, id)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -123,7 +125,8 @@ func TestReceiversThatDoNotReadAreFewAndCutOff(t *testing.T) {
 		if client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_OVERLOADED {
 			t.Errorf("one too many: %v", err)
 		}
-		if _, err := tool.ImageAsOf(t.Context(), c.Nodes[0].Addr, nil); client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_OVERLOADED {
+		if _, err := tool.ImageAsOf(t.Context(), c.Nodes[0].Addr,
+			nil); client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_OVERLOADED {
 			t.Errorf("a read that retries must give up: %v", err)
 		}
 		time.Sleep(61 * time.Second)
@@ -155,7 +158,8 @@ func TestReadsBeyondTheLimitOfANodeAreRetried(t *testing.T) {
 			all.Go(func() { check(tool.PublicImage(t.Context(), addr, nil)) })
 			all.Go(func() { check(tool.ImageAsOf(t.Context(), addr, nil)) })
 			all.Go(func() {
-				check(tool.History(t.Context(), addr, &quorumv1.HistoryRequest{}, func(*quorumv1.HistoryResponse) error { return nil }))
+				check(tool.History(t.Context(), addr, &quorumv1.HistoryRequest{},
+					func(*quorumv1.HistoryResponse) error { return nil }))
 			})
 		}
 		all.Wait()
@@ -233,7 +237,8 @@ func frozenNodesSaveNothing(t *testing.T, c *quorumtest.Cluster, nodes []*quorum
 func diskIsReadUpTo(t *testing.T, dir string, img *fsm.Image) {
 	t.Helper()
 	d, err := raftstore.ReadDisk(dir)
-	if err != nil || d.Trouble == nil || !strings.Contains(d.Trouble.Error(), "cannot be applied") || d.Image.Digest() != img.Digest() {
+	if err != nil || d.Trouble == nil ||
+		!strings.Contains(d.Trouble.Error(), "cannot be applied") || d.Image.Digest() != img.Digest() {
 		t.Errorf("the disk: %+v, %v", d, err)
 	}
 }

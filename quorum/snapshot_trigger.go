@@ -112,7 +112,8 @@ func (s *snapshotter) snapshotAndLog(reason string) {
 		return
 	}
 	s.offset = offset
-	s.logger.Info("took a snapshot", "trigger", reason, "metadata_offset", offset-1, "duration", time.Since(start).String())
+	s.logger.Info("took a snapshot",
+		"trigger", reason, "metadata_offset", offset-1, "duration", time.Since(start).String())
 }
 
 func (s *snapshotter) snapshot() error {

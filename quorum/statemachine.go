@@ -152,7 +152,8 @@ func (m *stateMachine) Restore(r io.ReadCloser) error {
 			img.ClusterID(), img.Lineage().ID, m.clusterID, m.lineage)
 	}
 	if old := m.image.Load(); old != nil && img.NextOffset() < old.NextOffset() {
-		return fmt.Errorf("I6: the snapshot ends at metadata offset %d, but this node is already at %d", img.AppliedOffset(), old.AppliedOffset())
+		return fmt.Errorf("I6: the snapshot ends at metadata offset %d, but this node is already at %d",
+			img.AppliedOffset(), old.AppliedOffset())
 	}
 	m.image.Store(img)
 	if f := m.fault.Swap(nil); f != nil {

@@ -48,7 +48,9 @@ func (m *machineUnderTest) feed(t testing.TB, env *metadatav1.Envelope) fsm.Resu
 	if err != nil {
 		t.Fatal(err)
 	}
-	answers := m.ApplyBatch([]*raft.Log{{Index: m.next, Term: 2, Type: raft.LogCommand, Data: data}, {Index: m.next + 1, Term: 2, Type: raft.LogConfiguration}})
+	answers := m.ApplyBatch([]*raft.Log{{
+		Index: m.next, Term: 2, Type: raft.LogCommand, Data: data,
+	}, {Index: m.next + 1, Term: 2, Type: raft.LogConfiguration}})
 	m.next += 2
 	return answers[0].(fsm.Result)
 }
@@ -191,7 +193,8 @@ func TestRestoreRejectsForeignOrOlderSnapshots(t *testing.T) {
 	if err := m.Restore(snapshotOf(t, ahead)); err != nil {
 		t.Fatal(err)
 	}
-	if got := m.image.Load(); got.Digest() != ahead.Digest() || got.NextOffset() != ahead.NextOffset() || m.restores != 1 || m.fault.Load() != nil {
+	if got := m.image.Load(); got.Digest() != ahead.Digest() ||
+		got.NextOffset() != ahead.NextOffset() || m.restores != 1 || m.fault.Load() != nil {
 		t.Errorf("digest %s, want %s; restored %d times, fault %v", got.Digest(), ahead.Digest(), m.restores, m.fault.Load())
 	}
 }

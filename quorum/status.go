@@ -153,8 +153,8 @@ func (v *view) state() quorumv1.NodeState {
 // leaderSilenceMax is how many heartbeat timeouts a follower stays ready without leader contact.
 const leaderSilenceMax = 4
 
-// applyLagMax is how many committed entries a node that has caught up may still have to apply. Every entry is committed a
-// moment before it is applied, so with 0 a busy node would fail /readyz at random. It is one batch of hashicorp/raft.
+// applyLagMax is how many committed entries a node that has caught up may still have to apply. Every entry is committed
+// a moment before it is applied, so with 0 a busy node would fail /readyz at random. It is one batch of hashicorp/raft.
 const applyLagMax = appendEntriesMax
 
 // keepsUp reports whether the node has applied all committed entries once, and has not fallen behind.
@@ -199,7 +199,8 @@ func (n *Node) unformattedReason() string {
 		return "this directory is empty; waiting to join the quorum: " + *reason
 	}
 	if known := n.wipedDirectory(); known != "" {
-		return fmt.Sprintf("this directory is empty, and the quorum knows this node by directory %s: %s", known, transport.LostDisk(n.cfg.NodeID))
+		return fmt.Sprintf("this directory is empty, and the quorum knows this node by directory %s: %s",
+			known, transport.LostDisk(n.cfg.NodeID))
 	}
 	return "not initialised: run skiff quorum init to create a cluster, or skiff quorum recover to get a lost one back"
 }

@@ -68,7 +68,9 @@ func TestStrangersCannotEndAQuorum(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		s, me := stranger{c.Net.Host("stranger")}, transport.PeerID{NodeID: 1, Directory: fsm.UUID{1}}
 		for _, n := range c.Nodes {
-			told := s.say(t, n.Addr, transport.Preamble{Handshake: transport.Handshake{ClusterID: "x", Lineage: fsm.LineageID{Number: 1}}, From: me, To: me})
+			told := s.say(t, n.Addr, transport.Preamble{
+				Handshake: transport.Handshake{ClusterID: "x", Lineage: fsm.LineageID{Number: 1}}, From: me, To: me,
+			})
 			if told.Result != transport.WrongCluster {
 				t.Fatalf("%s answered %+v", n.Name, told)
 			}
@@ -96,7 +98,9 @@ func TestAFalseAddressCannotEndAQuorum(t *testing.T) {
 		c.Crash(down)
 		s := stranger{c.Net.Host("stranger")}
 		asked := s.impersonate(t, func(p transport.Preamble) transport.Response {
-			return transport.Response{Handshake: descendant(transport.Response{Handshake: p.Handshake}), Result: transport.LineageBehind, Self: p.To}
+			return transport.Response{
+				Handshake: descendant(transport.Response{Handshake: p.Handshake}), Result: transport.LineageBehind, Self: p.To,
+			}
 		})
 		if err := s.register(t, c, c.Active(), who); err == nil {
 			t.Error("a false address was registered")
@@ -111,7 +115,8 @@ func TestAFalseAddressCannotEndAQuorum(t *testing.T) {
 	})
 }
 
-// The attacker first poses as the stopped node, so its address reaches the metadata. Then it poses as a restored quorum.
+// The attacker first poses as the stopped node, so its address reaches the metadata.
+// Then it poses as a restored quorum.
 func TestARegisteredFalseAddressCannotEndAWorkingQuorum(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -217,8 +222,11 @@ func TestAnEmptyNodeStartsAfterAnyPlan(t *testing.T) {
 		for _, size := range []int{100, 30_000, 300_000} { // JSON escapes each of these bytes as six
 			planID := fsm.UUID{byte(size)}.Bytes()
 			_, err := quorumv1.NewQuorumServiceClient(conn).Prepare(t.Context(), &quorumv1.PrepareRequest{Plan: &quorumv1.Plan{
-				PlanId: planID, ClusterId: fsm.UUID{1}.String(), Lineage: &metadatav1.LineageID{Number: 1, Uuid: fsm.UUID{2}.Bytes()},
-				Voters: []*quorumv1.Voter{{NodeId: who.NodeID, DirectoryId: who.Directory.Bytes(), Address: strings.Repeat("\x01", size) + ":1"}},
+				PlanId: planID, ClusterId: fsm.UUID{1}.String(),
+				Lineage: &metadatav1.LineageID{Number: 1, Uuid: fsm.UUID{2}.Bytes()},
+				Voters: []*quorumv1.Voter{
+					{NodeId: who.NodeID, DirectoryId: who.Directory.Bytes(), Address: strings.Repeat("\x01", size) + ":1"},
+				},
 			}})
 			if (err != nil) != (size == 300_000) {
 				t.Errorf("a plan of %d bytes: %v", size, err)

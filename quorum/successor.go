@@ -70,7 +70,8 @@ func (s *successor) supersede(by transport.Successor) {
 		if suppressed, due := s.logLimit.Allow("successor"); due {
 			s.logger.Warn("an unverified peer reports that the quorum was restored; ignoring it",
 				"address", by.Address, "lineage", by.Lineage.String(), "error", err, "suppressed", suppressed,
-				"fix", fmt.Sprintf("if the quorum was restored, stop this node; or confirm the address with --peer %d@%s", by.Peer.NodeID, by.Address))
+				"fix", fmt.Sprintf("if the quorum was restored, stop this node; or confirm the address with --peer %d@%s",
+					by.Peer.NodeID, by.Address))
 		}
 		return
 	}
@@ -82,7 +83,8 @@ func (s *successor) supersede(by transport.Successor) {
 		s.fail(exit.Refused(
 			fmt.Sprintf("if the quorum was restored or recovered, keep the directory until that is confirmed, and then run `skiff quorum rejoin --data-dir %s`; "+
 				"otherwise stop the process at %s and start this node again", s.cfg.DataDir, by.Address),
-			"node %d at %s reports that lineage %s has superseded this node's lineage %s", by.Peer.NodeID, by.Address, by.Lineage, img.Lineage().ID))
+			"node %d at %s reports that lineage %s has superseded this node's lineage %s",
+			by.Peer.NodeID, by.Address, by.Lineage, img.Lineage().ID))
 		return
 	}
 	stop, err := identity.MarkSuperseded(s.cfg.DataDir, identity.Supersession{
@@ -96,7 +98,8 @@ func (s *successor) supersede(by transport.Successor) {
 
 // authenticateSuccessor returns nil if an operator gave the successor's address, or if it is a member's true address.
 func (s *successor) authenticateSuccessor(by transport.Successor) error {
-	if !s.peers.book.IsGiven(by.Address) && (!s.raft.serving.Load() || !slices.Contains(s.peers.memberAddresses(), by.Address)) {
+	if !s.peers.book.IsGiven(by.Address) &&
+		(!s.raft.serving.Load() || !slices.Contains(s.peers.memberAddresses(), by.Address)) {
 		return errors.New("no member has registered the address")
 	}
 	return s.peers.authenticate(by.Peer, by.Address)
@@ -105,7 +108,8 @@ func (s *successor) authenticateSuccessor(by transport.Successor) error {
 // maybeHint wakes confirm if a Status response comes from a newer lineage of this cluster. Raft's own
 // connections can miss it, because a candidate dials neither learners nor bootstrap servers.
 func (s *successor) maybeHint(a peerStatus) {
-	if st := a.status; st.GetReady() && st.GetPlan().GetClusterId() == s.plan.ClusterID && st.GetLineage().GetNumber() > s.plan.Lineage.Number {
+	if st := a.status; st.GetReady() && st.GetPlan().GetClusterId() == s.plan.ClusterID &&
+		st.GetLineage().GetNumber() > s.plan.Lineage.Number {
 		s.hint.set()
 	}
 }
@@ -183,7 +187,8 @@ func (s *successor) outlives(by transport.Successor) bool {
 	s.second.seen.Store(new(time.Now()))
 	s.hint.set() // keeps confirm checking until the second quorum is gone
 	if suppressed, due := s.logLimit.Allow("second quorum"); due {
-		s.logger.Error("the cluster has a second quorum; this one keeps running", "address", by.Address, "lineage", by.Lineage.String(),
+		s.logger.Error("the cluster has a second quorum; this one keeps running",
+			"address", by.Address, "lineage", by.Lineage.String(),
 			"suppressed", suppressed, "fix", `stop one of them; see "Two quorums" in docs/operate/recovery.md`)
 	}
 	return true

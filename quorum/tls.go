@@ -43,7 +43,8 @@ func (n *Node) tlsMetrics() []prometheus.Collector {
 			Name: "skiff_plaintext_peers", Help: "Open connections to the quorum port that do not use TLS.",
 		}, func() float64 { plaintext, _ := n.mux.InsecurePeers(); return float64(plaintext) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "skiff_unverified_peers", Help: "TLS connections that controller.tls=accept allows and controller.tls=required would reject.",
+			Name: "skiff_unverified_peers",
+			Help: "TLS connections that controller.tls=accept allows and controller.tls=required would reject.",
 		}, func() float64 { _, unverified := n.mux.InsecurePeers(); return float64(unverified) }),
 	}
 }
@@ -70,19 +71,21 @@ func (n *Node) certificates() controller.Certificates {
 	return c
 }
 
-// adviseDenial logs the command that denies the certificate of a member that has left. The quorum cannot deny it by itself:
-// after Kafka's RemoveRaftVoter or an automatic join, a node often returns with the same certificate and an empty disk.
+// adviseDenial logs the command that denies the certificate of a member that has left. The quorum cannot deny it by
+// itself: after Kafka's RemoveRaftVoter or an automatic join, a node often returns with the same certificate and an
+// empty disk.
 func (v *voters) adviseDenial(id int32) {
 	if v.cfg.TLS == nil {
 		return
 	}
 	_, replaced := v.state().Target(id)
 	v.logger.Warn("the certificate of a former quorum node works until it is denied", "node", id,
-		"fix", "if `skiff pki denied` does not list it and no process needs it, run `"+access.DenyCommand(v.cfg.TLS.NodePolicy().Cluster, id, replaced)+"`")
+		"fix", "if `skiff pki denied` does not list it and no process needs it, run `"+
+			access.DenyCommand(v.cfg.TLS.NodePolicy().Cluster, id, replaced)+"`")
 }
 
-// checkLockout implements [rpc.Deps.CheckLockout]. A member that does not respond may be denied, for example because its
-// machine was stolen.
+// checkLockout implements [rpc.Deps.CheckLockout]. A member that does not respond may be denied, for example because
+// its machine was stolen.
 func (m *member) checkLockout(ctx context.Context, list principal.DenyList) error {
 	if m.local.cfg.TLS == nil {
 		return nil

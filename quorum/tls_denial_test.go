@@ -29,8 +29,11 @@ import (
 // register registers a broker that sends no heartbeats, and returns its epoch.
 func (q *tlsQuorum) register(conn *grpc.ClientConn, id int32) (int64, error) {
 	resp, err := controllerv1.NewBrokerServiceClient(conn).Register(q.t.Context(), &controllerv1.RegisterRequest{
-		BrokerId: id, IncarnationId: fsm.RandomUUID(rand.Reader).Bytes(), PreviousBrokerEpoch: -1, Directories: [][]byte{fsm.UUID{9, byte(id)}.Bytes()},
-		Listeners: []*metadatav1.Listener{{Name: "SSL", Host: fmt.Sprint("b", id), Port: 9092}}, Features: fsm.FeaturesProto(fsm.Supported()),
+		BrokerId: id, IncarnationId: fsm.RandomUUID(rand.Reader).Bytes(),
+		PreviousBrokerEpoch: -1, Directories: [][]byte{fsm.UUID{9, byte(id)}.Bytes()},
+		Listeners: []*metadatav1.Listener{
+			{Name: "SSL", Host: fmt.Sprint("b", id), Port: 9092},
+		}, Features: fsm.FeaturesProto(fsm.Supported()),
 	})
 	return resp.GetBrokerEpoch(), err
 }
@@ -43,7 +46,8 @@ func (q *tlsQuorum) deny(as *tlsfiles.Store, name string) error {
 	c, err := client.New(client.Config{Controllers: []string{q.Nodes[0].Addr}, Dial: q.Net.Host("caller").Dial, TLS: as})
 	q.want(err, "")
 	defer c.Close()
-	_, err = c.DenyCertificate(q.t.Context(), &controllerv1.DenyCertificateRequest{Denial: &metadatav1.DeniedCertificate{Name: name}})
+	_, err = c.DenyCertificate(q.t.Context(),
+		&controllerv1.DenyCertificateRequest{Denial: &metadatav1.DeniedCertificate{Name: name}})
 	return err
 }
 
@@ -74,7 +78,8 @@ func TestOnlyARegisteredBrokerWithItsEpochForwards(t *testing.T) {
 		}
 		conn, err := q.dialTLS(q.ca.Issue(pki.Broker(2)))
 		q.want(err, "")
-		q.want(kafkaClient{t, wire.NewConn(conn, wire.Options{Timeout: time.Minute})}.remove(q.Nodes[0]), "CLUSTER_AUTHORIZATION_FAILED")
+		q.want(kafkaClient{t, wire.NewConn(conn, wire.Options{Timeout: time.Minute})}.remove(q.Nodes[0]),
+			"CLUSTER_AUTHORIZATION_FAILED")
 	})
 }
 
@@ -91,7 +96,9 @@ func TestUnregisteringABrokerEndsItsCertificate(t *testing.T) {
 		q.want(err, "")
 		img := q.Active().Image()
 		_, err = quorumv1.NewRecoveryServiceClient(broker).ReportPosition(t.Context(), &quorumv1.ReportPositionRequest{Position: &quorumv1.BrokerPosition{
-			BrokerId: 4, ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(), Applied: &quorumv1.Position{NextMetadataOffset: img.NextOffset(), ControllerEpoch: img.ControllerEpoch()},
+			BrokerId: 4, ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(), Applied: &quorumv1.Position{
+				NextMetadataOffset: img.NextOffset(), ControllerEpoch: img.ControllerEpoch(),
+			},
 		}})
 		q.want(err, "")
 		stream, err := controllerv1.NewMetadataServiceClient(broker).Follow(t.Context(), &controllerv1.FollowRequest{})
@@ -169,7 +176,8 @@ func TestUnregisteringABrokerCannotLockOutARunningVoter(t *testing.T) {
 		q.Await("an active controller", func() bool { return q.Active() != nil })
 		_, err := q.register(q.connect(q.as(pki.Broker(1))), 1)
 		q.want(err, "")
-		resp, err := controllerv1.NewAdminServiceClient(q.connect(q.as(pki.Client("admin")))).UnregisterBroker(t.Context(), &controllerv1.UnregisterBrokerRequest{BrokerId: 1})
+		resp, err := controllerv1.NewAdminServiceClient(q.connect(q.as(pki.Client("admin")))).UnregisterBroker(t.Context(),
+			&controllerv1.UnregisterBrokerRequest{BrokerId: 1})
 		q.want(err, "")
 		if img := q.Active().Image(); img.NumDenials() > 0 {
 			t.Fatalf("the certificate of the only quorum node is denied: %v", slices.Collect(img.Denials()))
@@ -200,7 +208,8 @@ func TestOnlyANodesConnectionOutlivesItsCertificate(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})
 		q.allow("broker-2", authorizer.ClusterAction, authorizer.Cluster())
 		soon := pkitest.ExpiresIn(time.Minute)
-		admin, named, unnamed := q.connect(q.as(pki.Client("admin"), soon)), q.connect(q.as(pki.Broker(1), soon)), q.connect(q.as(pki.Broker(2), soon, pkitest.NoNodeName))
+		admin, named, unnamed := q.connect(q.as(pki.Client("admin"), soon)), q.connect(q.as(pki.Broker(1),
+			soon)), q.connect(q.as(pki.Broker(2), soon, pkitest.NoNodeName))
 		_, err := q.register(unnamed, 2)
 		q.want(err, "")
 		_, err = q.register(admin, 3) // without node.identity=certificate, a super user may pose as a broker

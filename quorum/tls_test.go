@@ -72,7 +72,8 @@ func (q *tlsQuorum) store(pair *pki.KeyPair, mode string) *tlsfiles.Store {
 	}
 	store, err := tlsfiles.Open(tlsfiles.Config{
 		Key: tlsfiles.Source{Text: string(pair.KeyPEM) + string(pair.CertPEM)}, Trust: tlsfiles.Source{Text: string(q.ca.CertPEM)},
-		ClientAuth: tls.RequireAndVerifyClientCert, SuperUsers: []string{"User:CN=admin"}, Optional: mode == "accept", Denied: q.denied,
+		ClientAuth: tls.RequireAndVerifyClientCert, SuperUsers: []string{"User:CN=admin"},
+		Optional: mode == "accept", Denied: q.denied,
 	}, nil)
 	q.want(err, "")
 	return store
@@ -84,7 +85,8 @@ func (q *tlsQuorum) as(holder pki.Holder, changes ...func(*x509.Certificate)) *t
 
 // connect returns a gRPC connection to the first node.
 func (q *tlsQuorum) connect(store *tlsfiles.Store) *grpc.ClientConn {
-	conn, err := grpc.NewClient("passthrough:///"+q.Nodes[0].Addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
+	conn, err := grpc.NewClient("passthrough:///"+q.Nodes[0].Addr,
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(store.QuorumDialer(q.Net.Host("caller").Dial, tlsfiles.ProtocolGRPC)))
 	q.want(err, "")
 	q.t.Cleanup(func() { conn.Close() })
@@ -118,12 +120,14 @@ func TestADialerLearnsWhyItsCertificateWasRefused(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		for want, store := range map[string]*tlsfiles.Store{
 			"": q.as(pki.Broker(1)),
-			"the peer refused our certificate: remote error: tls: expired":             expiring,
-			"the peer refused our certificate: remote error: tls: unknown":             q.store(pkitest.New(t).Issue(pki.Broker(1)), "required"),
-			"the peer refused our certificate: remote error: tls: bad":                 q.as(pki.Broker(1), pkitest.ServerOnly),
-			"tls: certificate required":                                                q.store(&pki.KeyPair{}, "required"),
-			"skiff://test/controller/101 may not act as a controller of cluster other": q.as(pki.Broker(1), pkitest.OtherCluster),
-			"the quorum port requires TLS":                                             nil,
+			"the peer refused our certificate: remote error: tls: expired": expiring,
+			"the peer refused our certificate: remote error: tls: unknown": q.store(pkitest.New(t).Issue(pki.Broker(1)),
+				"required"),
+			"the peer refused our certificate: remote error: tls: bad": q.as(pki.Broker(1), pkitest.ServerOnly),
+			"tls: certificate required":                                q.store(&pki.KeyPair{}, "required"),
+			"skiff://test/controller/101 may not act as a controller of cluster other": q.as(pki.Broker(1),
+				pkitest.OtherCluster),
+			"the quorum port requires TLS": nil,
 		} {
 			_, err := q.status(q.connect(store))
 			q.want(err, want)
@@ -197,7 +201,8 @@ func TestRaftAcceptsOnlyTheNodeInThePreamble(t *testing.T) {
 		q := newTLSQuorum(t, 3, "required", access.Settings{})
 		img := q.Nodes[0].Image()
 		preamble := transport.Preamble{
-			Handshake: transport.Handshake{ClusterID: img.ClusterID(), Lineage: img.Lineage().ID, LastIndex: 1000}, From: peerOf(q.Nodes[1]), To: peerOf(q.Nodes[0]),
+			Handshake: transport.Handshake{ClusterID: img.ClusterID(), Lineage: img.Lineage().ID, LastIndex: 1000},
+			From:      peerOf(q.Nodes[1]), To: peerOf(q.Nodes[0]),
 		}
 		for pair, want := range map[*pki.KeyPair]transport.Result{
 			q.ca.Issue(pki.Controller(102)):                       transport.Accepted,
@@ -210,19 +215,22 @@ func TestRaftAcceptsOnlyTheNodeInThePreamble(t *testing.T) {
 			q.want(err, "")
 			_, err = conn.Write(preamble.Encode())
 			q.want(err, "")
-			if got, err := transport.ReadResponse(conn); err != nil || got.Result != want || want != transport.Accepted && got.ClusterID != "" {
+			if got, err := transport.ReadResponse(conn); err != nil ||
+				got.Result != want || want != transport.Accepted && got.ClusterID != "" {
 				t.Errorf("%v got %+v, %v", pair.TLS.Leaf.URIs, got, err)
 			}
 		}
 		q.wantLogged("request=Raft reason=wrong_node_identity", 4)
-		if got := (stranger{q.Net.Host("caller")}).say(t, q.Nodes[0].Addr, preamble); got.Result != transport.Unauthorized || got.ClusterID != "" {
+		if got := (stranger{q.Net.Host("caller")}).say(t, q.Nodes[0].Addr,
+			preamble); got.Result != transport.Unauthorized || got.ClusterID != "" {
 			t.Errorf("plaintext got %+v", got)
 		}
 		checkUnharmed(t, q.Cluster, 1)
 	})
 }
 
-// A process at a voter's address gets no entries if its certificate is for another node, although the host name matches.
+// A process at a voter's address gets no entries if its certificate is for another node, although the host name
+// matches.
 func TestRaftDialsOnlyTheNodeInTheResponse(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
@@ -297,7 +305,8 @@ func TestAcceptReportsWhatRequiredWouldReject(t *testing.T) {
 			t.Helper()
 			q.Await("the gauges", func() bool {
 				s, err := q.status(admin)
-				return err == nil && s.GetTls().GetPlaintextPeers() > 0 == plaintext && s.GetTls().GetUnverifiedPeers() > 0 == unverified
+				return err == nil && s.GetTls().GetPlaintextPeers() > 0 == plaintext &&
+					s.GetTls().GetUnverifiedPeers() > 0 == unverified
 			})
 		}
 		restart(q.Nodes[0], "accept")
@@ -341,7 +350,9 @@ func TestAnEmptyNodeJoinsOnlyWithItsOwnCertificate(t *testing.T) {
 		admin := q.connect(q.as(pki.Client("admin")))
 		q.Await("the new voter", func() bool {
 			s, _ := q.status(admin)
-			return slices.ContainsFunc(s.GetVoters(), func(v *quorumv1.Voter) bool { return slices.Equal(v.GetDirectoryId(), peerOf(node).Directory.Bytes()) })
+			return slices.ContainsFunc(s.GetVoters(), func(v *quorumv1.Voter) bool {
+				return slices.Equal(v.GetDirectoryId(), peerOf(node).Directory.Bytes())
+			})
 		})
 		q.AwaitSame()
 		q.wantLogged(fmt.Sprintf("`skiff pki deny skiff://test/controller/%d --except NEW_CERTIFICATE_FILE`", node.ID), 1)
@@ -358,8 +369,12 @@ func (f falseController) Status(context.Context, *quorumv1.StatusRequest) (*quor
 	return f.status, nil
 }
 
-func (falseController) RegisterController(context.Context, *quorumv1.RegisterControllerRequest) (*quorumv1.RegisterControllerResponse, error) {
-	refusal, err := status.New(codes.PermissionDenied, "").WithDetails(&quorumv1.Excluded{Reason: quorumv1.Exclusion_EXCLUSION_NOT_A_MEMBER})
+func (falseController) RegisterController(
+	context.Context, *quorumv1.RegisterControllerRequest,
+) (*quorumv1.RegisterControllerResponse, error) {
+	refusal, err := status.New(codes.PermissionDenied, "").WithDetails(&quorumv1.Excluded{
+		Reason: quorumv1.Exclusion_EXCLUSION_NOT_A_MEMBER,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -377,7 +392,8 @@ func TestOnlyAQuorumNodeCanExcludeAnother(t *testing.T) {
 		q.Crash(stopped)
 		listener, err := q.Net.Host(stopped.Name).Listen(9093)
 		q.want(err, "")
-		server := grpc.NewServer(grpc.Creds(credentials.NewTLS(q.as(pki.Broker(1, stopped.Name), pkitest.NoNodeName).ServerConfig(tlsfiles.ProtocolGRPC))))
+		server := grpc.NewServer(grpc.Creds(credentials.NewTLS(q.as(pki.Broker(1, stopped.Name),
+			pkitest.NoNodeName).ServerConfig(tlsfiles.ProtocolGRPC))))
 		defer server.Stop()
 		quorumv1.RegisterQuorumServiceServer(server, falseController{status: copied})
 		go server.Serve(listener) //nolint:errcheck // runs until Stop

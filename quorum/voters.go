@@ -173,13 +173,16 @@ func (v *voters) checkJoinable(node peerStatus) error {
 	name := fmt.Sprintf("node %d at %s", st.GetNodeId(), node.address)
 	switch plan := st.GetPlan(); {
 	case plan != nil && plan.GetClusterId() != v.plan.ClusterID:
-		return fmt.Errorf("%s belongs to cluster %s; correct the address, or start the node with an empty directory", name, plan.GetClusterId())
+		return fmt.Errorf("%s belongs to cluster %s; correct the address, or start the node with an empty directory",
+			name, plan.GetClusterId())
 	case plan != nil && !v.isOwnPlan(plan):
-		return fmt.Errorf("%s has metadata from before a restore, or from another restore; start it with an empty directory", name)
+		return fmt.Errorf(
+			"%s has metadata from before a restore, or from another restore; start it with an empty directory", name)
 	case st.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED:
 		return fmt.Errorf("%s has a directory that has left the quorum; start it with an empty directory", name)
 	case st.GetNewestLevel() < img.Level():
-		return fmt.Errorf("%s runs an older version that cannot read this metadata (skiff.version %d); upgrade it first", name, img.Level())
+		return fmt.Errorf("%s runs an older version that cannot read this metadata (skiff.version %d); upgrade it first",
+			name, img.Level())
 	}
 	return nil
 }
@@ -228,7 +231,8 @@ func (v *voters) maybeStep() bool {
 	if step.Action == membership.Wait || !v.loop.Active() || v.ctx.Err() != nil {
 		return false
 	}
-	logger := v.logger.With("step", step.Action.String(), "node", step.Member.NodeID, "directory_id", step.Member.Directory.String())
+	logger := v.logger.With("step", step.Action.String(),
+		"node", step.Member.NodeID, "directory_id", step.Member.Directory.String())
 	if err := v.execute(step, index); err != nil {
 		logger.Warn("membership step failed; it will be retried", "error", err)
 		return false

@@ -20,7 +20,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-var joinSeeds = flag.Int("join-seeds", 3, "number of runs of TestWipedNodeVotesAgainByItself; the acceptance criterion is 50")
+var joinSeeds = flag.Int("join-seeds", 3,
+	"number of runs of TestWipedNodeVotesAgainByItself; the acceptance criterion is 50")
 
 // joinLimit is the promised time from the start of a wiped node to its vote.
 const joinLimit = 30 * time.Second
@@ -36,7 +37,8 @@ func checkVoterSet(nodes []*quorumtest.Node) error {
 			return fmt.Errorf("%s is not ready: %s", n.Name, s.NotReady)
 		}
 		have := n.RaftMembers()
-		if len(have) != len(nodes) || slices.ContainsFunc(nodes, func(o *quorumtest.Node) bool { return !slices.Contains(have, peerOf(o)) }) {
+		if len(have) != len(nodes) ||
+			slices.ContainsFunc(nodes, func(o *quorumtest.Node) bool { return !slices.Contains(have, peerOf(o)) }) {
 			return fmt.Errorf("%s has the members %v", n.Name, have)
 		}
 	}

@@ -126,9 +126,11 @@ func (v *voters) findNewNode(ctx context.Context, req *quorumv1.ChangeQuorumRequ
 	}
 	switch found, want := node.peer(), req.GetDirectoryId(); {
 	case found.NodeID != id || found.Directory.IsZero():
-		return node, invalidChange("%s is node %d, not %d; correct the address, or node.id of that node", node.address, found.NodeID, id)
+		return node, invalidChange("%s is node %d, not %d; correct the address, or node.id of that node",
+			node.address, found.NodeID, id)
 	case len(want) > 0 && !bytes.Equal(want, found.Directory.Bytes()):
-		return node, invalidChange("node %d at %s has directory %s, not %s", id, node.address, found.Directory, fsm.UUID(want))
+		return node, invalidChange("node %d at %s has directory %s, not %s",
+			id, node.address, found.Directory, fsm.UUID(want))
 	case s.Has(membership.ID(found)):
 		return node, nil
 	}
@@ -139,5 +141,6 @@ func (v *voters) findNewNode(ctx context.Context, req *quorumv1.ChangeQuorumRequ
 }
 
 func invalidChange(format string, args ...any) error {
-	return rpc.Refusal(codes.InvalidArgument, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, fmt.Sprintf(format, args...), "")
+	return rpc.Refusal(codes.InvalidArgument,
+		controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, fmt.Sprintf(format, args...), "")
 }

@@ -206,7 +206,8 @@ func (j *joiner) request(ctx context.Context, dryRun bool) error {
 	}
 	defer conn.Close()
 	self := j.node.view.Load().self
-	resp, err := quorumv1.NewQuorumServiceClient(conn).Join(ctx, &quorumv1.JoinRequest{NodeId: self.NodeID, DirectoryId: self.Directory.Bytes(), DryRun: dryRun})
+	resp, err := quorumv1.NewQuorumServiceClient(conn).Join(ctx,
+		&quorumv1.JoinRequest{NodeId: self.NodeID, DirectoryId: self.Directory.Bytes(), DryRun: dryRun})
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: %s: %s", errNoController, address, status.Convert(err).Message())
@@ -230,7 +231,8 @@ func (j *joiner) findController(ctx context.Context) (string, error) {
 		}
 		theirs := a.status.GetPlan().GetClusterId()
 		if cluster != "" && theirs != cluster {
-			return "", fmt.Errorf("%s belongs to cluster %s, expected %s; correct controller.quorum.bootstrap.servers", a.address, theirs, cluster)
+			return "", fmt.Errorf("%s belongs to cluster %s, expected %s; correct controller.quorum.bootstrap.servers",
+				a.address, theirs, cluster)
 		}
 		cluster = theirs
 		if term := a.status.GetTerm(); term > best.status.GetTerm() || term == best.status.GetTerm() && a.status.GetActive() {
@@ -239,7 +241,8 @@ func (j *joiner) findController(ctx context.Context) (string, error) {
 	}
 	switch {
 	case best.status == nil:
-		return "", fmt.Errorf("%w at %v; run `skiff quorum init` for a new cluster, and `skiff doctor` otherwise", errNoController, j.addresses)
+		return "", fmt.Errorf("%w at %v; run `skiff quorum init` for a new cluster, and `skiff doctor` otherwise",
+			errNoController, j.addresses)
 	case best.status.GetActive():
 		return best.address, nil
 	}

@@ -169,7 +169,8 @@ func (s *service) Reach(ctx context.Context, req *quorumv1.ReachRequest) (*quoru
 	resp := &quorumv1.ReachResponse{}
 	for i, err := range inParallel(peers, func(p transport.PeerID) error { return m.raft.layer.Locate(ctx, p) }) {
 		if err != nil {
-			resp.Failures = append(resp.Failures, fmt.Sprintf("node %d cannot reach node %d: %s", m.local.self.NodeID, peers[i].NodeID, oneLine(err)))
+			resp.Failures = append(resp.Failures,
+				fmt.Sprintf("node %d cannot reach node %d: %s", m.local.self.NodeID, peers[i].NodeID, oneLine(err)))
 		}
 	}
 	return resp, nil

@@ -58,7 +58,8 @@ func changeUnderFaults(t *testing.T, dice *rand.Rand) {
 			subject = c.Add(old.ID)
 		}
 		planned.Store(planPause(c, dice, steps[change]))
-		startChange(t, c, &quorumv1.ChangeQuorumRequest{Change: change, NodeId: subject.ID, Address: subject.Addr, AcceptNoMargin: true})
+		startChange(t, c,
+			&quorumv1.ChangeQuorumRequest{Change: change, NodeId: subject.ID, Address: subject.Addr, AcceptNoMargin: true})
 		injectFault(c, dice)
 		c.Await("the end of the pause", planned.Load().done.Load)
 		c.Change(change, subject)
@@ -71,7 +72,8 @@ func changeUnderFaults(t *testing.T, dice *rand.Rand) {
 		})
 		c.AwaitSame()
 	}
-	if changes, brokers := auditor.Audit(), c.Running()[0].Image().NumBrokers(); changes != 2+1+3+3 || brokers != len(kinds) {
+	changes, brokers := auditor.Audit(), c.Running()[0].Image().NumBrokers()
+	if changes != 2+1+3+3 || brokers != len(kinds) {
 		t.Errorf("%d configuration changes and %d brokers", changes, brokers)
 	}
 }
@@ -166,7 +168,9 @@ func TestAuditorFindsTwoVotersRemovedAtOnce(t *testing.T) {
 			c := quorumtest.New(t, 5, func(cfg *quorum.Config) {
 				quorum.BeforeConfiguration(cfg, func(e *raft.Log) {
 					if cfg.NodeID == faulty.Load().NodeID {
-						servers := slices.DeleteFunc(raft.DecodeConfiguration(e.Data).Servers, func(s raft.Server) bool { return s.ID == second.Load().ServerID() })
+						servers := slices.DeleteFunc(raft.DecodeConfiguration(e.Data).Servers, func(s raft.Server) bool {
+							return s.ID == second.Load().ServerID()
+						})
 						e.Data = raft.EncodeConfiguration(raft.Configuration{Servers: servers})
 					}
 				})

@@ -73,7 +73,8 @@ func TestAWipedDiskIsReplacedWhileTheOthersRun(t *testing.T) {
 		if err := startChange(t, c, &quorumv1.ChangeQuorumRequest{Change: replaceVoter, NodeId: wiped.ID})(); err != nil {
 			t.Fatal(err)
 		}
-		if again, err := requestChange(t, c, changeOf(replaceVoter, wiped)); err != nil || again.GetChanged() || !again.GetDone() {
+		again, err := requestChange(t, c, changeOf(replaceVoter, wiped))
+		if err != nil || again.GetChanged() || !again.GetDone() {
 			t.Errorf("repeated request: %v, %v", again, err)
 		}
 		c.Init() // a deployment job may repeat it
@@ -94,7 +95,8 @@ func TestARestoredQuorumGrowsFromOneNode(t *testing.T) {
 		img := lost.Active().Image()
 		lost.Stop()
 		c := quorumtest.Start(t, 1, nil)
-		if _, err := bootstrap.Restore(t.Context(), c.Voters(), bootstrap.Restoration{Image: img}, c.BootstrapOptions()); err != nil {
+		_, err := bootstrap.Restore(t.Context(), c.Voters(), bootstrap.Restoration{Image: img}, c.BootstrapOptions())
+		if err != nil {
 			t.Fatal(err)
 		}
 		second := c.Add(102)
@@ -212,16 +214,22 @@ func TestUnsafeChangesAreRefused(t *testing.T) {
 		refused(changeOf(replaceVoter, extra), notFound, "skiff quorum add")
 		refused(changeOf(addVoter, foreign), invalid, "belongs to cluster")
 		refused(&quorumv1.ChangeQuorumRequest{}, invalid, "unknown change")
-		refused(&quorumv1.ChangeQuorumRequest{Change: addVoter, NodeId: 7, Address: extra.Addr}, invalid, "is node 104, not 7")
-		refused(&quorumv1.ChangeQuorumRequest{Change: addVoter, NodeId: 104, Address: extra.Addr, DirectoryId: otherDirectory}, invalid, "has directory")
-		refused(&quorumv1.ChangeQuorumRequest{Change: removeVoter, NodeId: 101, DirectoryId: otherDirectory}, notFound, "does not have directory")
+		refused(&quorumv1.ChangeQuorumRequest{Change: addVoter, NodeId: 7, Address: extra.Addr}, invalid,
+			"is node 104, not 7")
+		refused(&quorumv1.ChangeQuorumRequest{
+			Change: addVoter, NodeId: 104, Address: extra.Addr, DirectoryId: otherDirectory,
+		}, invalid, "has directory")
+		refused(&quorumv1.ChangeQuorumRequest{Change: removeVoter, NodeId: 101, DirectoryId: otherDirectory}, notFound,
+			"does not have directory")
 		refused(changeOf(removeVoter, others[0]), invalid, "--accept-no-margin")
 		c.Isolate(others[1]) // the request follows before any heartbeat is missed
-		refused(&quorumv1.ChangeQuorumRequest{Change: removeVoter, NodeId: others[0].ID, AcceptNoMargin: true}, invalid, "1 of 2 voters")
+		refused(&quorumv1.ChangeQuorumRequest{Change: removeVoter, NodeId: others[0].ID, AcceptNoMargin: true}, invalid,
+			"1 of 2 voters")
 
 		dryRun := changeOf(addVoter, extra)
 		dryRun.DryRun = true
-		if resp, err := service.ChangeQuorum(t.Context(), dryRun); err != nil || len(resp.GetSteps()) != 2 || resp.GetWarning() == "" {
+		if resp, err := service.ChangeQuorum(t.Context(), dryRun); err != nil ||
+			len(resp.GetSteps()) != 2 || resp.GetWarning() == "" {
 			t.Errorf("dry run: %v, %v", resp, err)
 		}
 		if leader.Image().NumQuorumVoters() != 0 || extra.Status().Formatted {

@@ -26,11 +26,12 @@ const (
 // Option configures a cluster.
 type Option struct{ apply func(*localcluster.Options) }
 
-// Brokers sets the number of brokers. The default is 1. Topics get one replica per broker, up to three. With three or more
-// brokers, min.insync.replicas is 2.
+// Brokers sets the number of brokers. The default is 1. Topics get one replica per broker, up to three. With three or
+// more brokers, min.insync.replicas is 2.
 func Brokers(n int) Option { return Option{func(o *localcluster.Options) { o.Brokers = n }} }
 
-// Controllers sets the number of quorum nodes. The default is 1. With more, the first election adds up to a second to the start.
+// Controllers sets the number of quorum nodes. The default is 1.
+// With more, the first election adds up to a second to the start.
 func Controllers(n int) Option { return Option{func(o *localcluster.Options) { o.Controllers = n }} }
 
 // Config sets a key of server.properties on every node, for example Config("num.partitions", "6").
@@ -38,8 +39,8 @@ func Config(key, value string) Option {
 	return Option{func(o *localcluster.Options) { o.Set = append(o.Set, key+"="+strings.ReplaceAll(value, `\`, `\\`)) }}
 }
 
-// NetworkFaults enables [Node.Cut] by running each node in its own network namespace. This needs Linux, root and the ip command.
-// Without them, [Start] skips the test.
+// NetworkFaults enables [Node.Cut] by running each node in its own network namespace. This needs Linux, root and the ip
+// command. Without them, [Start] skips the test.
 func NetworkFaults() Option { return Option{func(o *localcluster.Options) { o.Namespaces = true }} }
 
 // Cluster is a running cluster.
@@ -192,8 +193,8 @@ func (n *Node) Kill() { n.do(localcluster.Kill) }
 // Stop stops the node gracefully and waits for it to exit. A broker first hands its partitions to other replicas.
 func (n *Node) Stop() { n.do(localcluster.Stop) }
 
-// Restart starts the node again, after stopping it if it is running. It does not wait for readiness, which may depend on other
-// nodes; see [Node.AwaitReady].
+// Restart starts the node again, after stopping it if it is running. It does not wait for readiness, which may depend
+// on other nodes; see [Node.AwaitReady].
 func (n *Node) Restart() { n.do(localcluster.Restart) }
 
 // Pause freezes the node with SIGSTOP. Its connections stay open, but it does not respond.
@@ -202,7 +203,8 @@ func (n *Node) Pause() { n.do(localcluster.Pause) }
 // Resume undoes Pause.
 func (n *Node) Resume() { n.do(localcluster.Resume) }
 
-// Cut drops all packets to and from the node, including those of clients. The node keeps running. Cut needs [NetworkFaults].
+// Cut drops all packets to and from the node, including those of clients. The node keeps running.
+// Cut needs [NetworkFaults].
 func (n *Node) Cut() { n.do(localcluster.Isolate) }
 
 // Heal undoes Cut.

@@ -39,7 +39,8 @@ func produce(t *testing.T, servers []string, value string) {
 
 func expect(t *testing.T, servers []string, want ...string) {
 	t.Helper()
-	ctx, client := connect(t, servers, kgo.ConsumeTopics(topic), kgo.ConsumerGroup("readers"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	ctx, client := connect(t, servers, kgo.ConsumeTopics(topic),
+		kgo.ConsumerGroup("readers"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	var got []string
 	for len(got) < len(want) && ctx.Err() == nil {
 		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
@@ -76,7 +77,8 @@ func TestClusterServesClientsAndIsRemoved(t *testing.T) {
 		produce(t, servers, "first")
 		for _, value := range []string{"aborted", "committed"} {
 			ctx, client := connect(t, servers, kgo.TransactionalID("tx"))
-			err := errors.Join(client.BeginTransaction(), client.ProduceSync(ctx, kgo.StringRecord(value)).FirstErr(), client.EndTransaction(ctx, value == "committed"))
+			err := errors.Join(client.BeginTransaction(), client.ProduceSync(ctx, kgo.StringRecord(value)).FirstErr(),
+				client.EndTransaction(ctx, value == "committed"))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -55,9 +55,11 @@ func inRacks(t *testing.T, change func(*brokerd.Config), test func(c *racks)) {
 
 func (c *racks) create(topic string) {
 	c.t.Helper()
-	resp := askBroker[*kmsg.CreateTopicsResponse](c.t, c.Cluster, c.leader, &kmsg.CreateTopicsRequest{Version: 5, TimeoutMillis: 10_000, Topics: []kmsg.CreateTopicsRequestTopic{{
-		Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1, 2, 3}}},
-	}}})
+	resp := askBroker[*kmsg.CreateTopicsResponse](c.t, c.Cluster,
+		c.leader, &kmsg.CreateTopicsRequest{Version: 5, TimeoutMillis: 10_000, Topics: []kmsg.CreateTopicsRequestTopic{{
+			Topic: topic, NumPartitions: -1, ReplicationFactor: -1,
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1, 2, 3}}},
+		}}})
 	wantError(c.t, "CreateTopics", kerr.ErrorForCode(resp.Topics[0].ErrorCode), nil)
 	c.AwaitSame()
 }
@@ -76,7 +78,8 @@ type rackReader struct {
 
 func (c *racks) newReader(options ...kgo.Opt) *rackReader {
 	return &rackReader{c: c, client: c.Client(append(options, kgo.Rack("r2"), kgo.ConsumeTopics("t"),
-		kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()), kgo.MetadataMinAge(100*time.Millisecond), kgo.AlwaysRetryEOF())...)}
+		kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()),
+		kgo.MetadataMinAge(100*time.Millisecond), kgo.AlwaysRetryEOF())...)}
 }
 
 // catchUp checks that the reader gets exactly what was written, in time.
@@ -131,7 +134,8 @@ func (c *racks) wantAnswer(b *brokerdtest.Broker, change func(*kmsg.FetchRequest
 	c.t.Helper()
 	begun := time.Now()
 	p := c.fetch(b, change)
-	if got := fmt.Sprintf("error %d, replica %d, records %t", p.ErrorCode, p.PreferredReadReplica, len(p.RecordBatches) > 0); got != want || time.Since(begun) > time.Second {
+	got := fmt.Sprintf("error %d, replica %d, records %t", p.ErrorCode, p.PreferredReadReplica, len(p.RecordBatches) > 0)
+	if got != want || time.Since(begun) > time.Second {
 		c.t.Errorf("%s responds with %q after %s, want %q at once", b.Name, got, time.Since(begun), want)
 	}
 }
@@ -164,8 +168,12 @@ func TestTheLeaderRedirectsAConsumerToItsRack(t *testing.T) {
 		leader, near := scrape(c.t, c.leader), scrape(c.t, c.near)
 		const bytes, redirects = "skiff_broker_consumer_bytes_total ", "skiff_broker_fetch_redirects_total "
 		batch := near[bytes+"same_rack"]
-		got := []float64{leader[bytes+"same_rack"], leader[bytes+"other_rack"], leader[bytes+"unknown"], leader[redirects+"follower"], near[redirects+"leader"]}
-		if want := []float64{batch, 2 * batch, batch, 2, 1}; batch == 0 || !slices.Equal(got, want) || near["kafka_server_brokertopicmetrics_bytesout_total"] != batch {
+		got := []float64{
+			leader[bytes+"same_rack"], leader[bytes+"other_rack"], leader[bytes+"unknown"],
+			leader[redirects+"follower"], near[redirects+"leader"],
+		}
+		want := []float64{batch, 2 * batch, batch, 2, 1}
+		if batch == 0 || !slices.Equal(got, want) || near["kafka_server_brokertopicmetrics_bytesout_total"] != batch {
 			c.t.Errorf("the metrics are %v, want %v", got, want)
 		}
 	})
@@ -194,7 +202,8 @@ func TestASingleRecordReachesAFollowersConsumerAtOnce(t *testing.T) {
 	for name, flush := range map[string]string{"in memory": "1000", "durable": "1"} {
 		t.Run(name, func(t *testing.T) {
 			inRacks(t, nil, func(c *racks) {
-				if _, err := kadm.NewClient(c.producer).AlterTopicConfigs(c.t.Context(), []kadm.AlterConfig{{Name: "flush.messages", Value: &flush}}, "t"); err != nil {
+				if _, err := kadm.NewClient(c.producer).AlterTopicConfigs(c.t.Context(),
+					[]kadm.AlterConfig{{Name: "flush.messages", Value: &flush}}, "t"); err != nil {
 					c.t.Fatal(err)
 				}
 				c.Quorum.Net.Delay("b3", "b1", time.Millisecond) // so another follower's fetch raises the high watermark
@@ -293,10 +302,12 @@ func TestAConsumerLeavesAFollowerThatCannotServeIt(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 				fault(c)
 				if name == "isolated" {
-					time.Sleep(8 * time.Second) // it cannot learn of its fencing, and serves until the leader has been silent for this long
+					// It cannot learn of its fencing, and serves until the leader has been silent for this long.
+					time.Sleep(8 * time.Second)
 				}
 				// With acks=all, the producer would retry during the fault and write the record twice.
-				c.written = append(c.written, produce(c.t, c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()), "t", len(c.written), 1)...)
+				c.written = append(c.written,
+					produce(c.t, c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()), "t", len(c.written), 1)...)
 				c.AwaitISR("t", 0, 1, 3)
 				r.wantFrom(c.leader, 10*time.Second)
 			})
@@ -375,7 +386,8 @@ func TestQuotasAndACLsApplyOnAFollower(t *testing.T) {
 	inRacks(t, func(cfg *brokerd.Config) { cfg.Access = access.Settings{Enabled: true, AllowIfNoACL: true} }, func(c *racks) {
 		admin := kadm.NewClient(c.producer)
 		if _, err := admin.AlterClientQuotas(c.t.Context(), []kadm.AlterClientQuotaEntry{{
-			Entity: kadm.ClientQuotaEntity{{Type: "client-id"}}, Ops: []kadm.AlterClientQuotaOp{{Key: fsm.ConsumerByteRate, Value: 5}},
+			Entity: kadm.ClientQuotaEntity{{Type: "client-id"}},
+			Ops:    []kadm.AlterClientQuotaOp{{Key: fsm.ConsumerByteRate, Value: 5}},
 		}}); err != nil {
 			c.t.Fatal(err)
 		}
@@ -383,7 +395,9 @@ func TestQuotasAndACLsApplyOnAFollower(t *testing.T) {
 		if c.newReader().catchUp(time.Minute); c.near.Status().Kafka.Throttled == 0 {
 			c.t.Error("the follower did not throttle its consumer")
 		}
-		if _, err := admin.CreateACLs(c.t.Context(), kadm.NewACLs().Topics("t").ResourcePatternType(kadm.ACLPatternLiteral).Deny("User:ANONYMOUS").Operations(kadm.OpRead)); err != nil {
+		_, err := admin.CreateACLs(c.t.Context(),
+			kadm.NewACLs().Topics("t").ResourcePatternType(kadm.ACLPatternLiteral).Deny("User:ANONYMOUS").Operations(kadm.OpRead))
+		if err != nil {
 			c.t.Fatal(err)
 		}
 		c.AwaitSame()

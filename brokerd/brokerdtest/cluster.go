@@ -249,7 +249,8 @@ func (c *Cluster) AwaitSame() {
 				return false
 			}
 			if img.Lineage().ID != want.Lineage().ID || img.Digest() != want.Digest() {
-				c.t.Fatalf("I1: %s has digest %s at metadata offset %d, the quorum %s", b.Name, img.Digest(), img.AppliedOffset(), want.Digest())
+				c.t.Fatalf("I1: %s has digest %s at metadata offset %d, the quorum %s",
+					b.Name, img.Digest(), img.AppliedOffset(), want.Digest())
 			}
 		}
 		return true
@@ -272,7 +273,8 @@ func (c *Cluster) Describe() string {
 	out := c.Quorum.Describe()
 	for _, b := range c.Running() {
 		s := b.Status()
-		out += fmt.Sprintf("\n%s: %s, epoch %d, metadata offset %d, not ready: %q, %+v", b.Name, s.State, s.BrokerEpoch, s.Applied, s.NotReady, s.Replicas)
+		out += fmt.Sprintf("\n%s: %s, epoch %d, metadata offset %d, not ready: %q, %+v",
+			b.Name, s.State, s.BrokerEpoch, s.Applied, s.NotReady, s.Replicas)
 	}
 	if img := c.Image(); img != nil {
 		out += "\n" + fsm.Describe(img)
@@ -353,7 +355,8 @@ func (c *Cluster) Confirm() {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	resp, err := c.Controller().ConfirmLineage(ctx, &controllerv1.ConfirmLineageRequest{Lineage: c.Image().Lineage().ID.Proto()})
+	resp, err := c.Controller().ConfirmLineage(ctx,
+		&controllerv1.ConfirmLineageRequest{Lineage: c.Image().Lineage().ID.Proto()})
 	if err == nil && resp.GetError() == nil {
 		c.AwaitSame()
 		return

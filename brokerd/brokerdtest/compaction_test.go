@@ -55,7 +55,8 @@ func (w *compacted) write(versions int, deleted ...string) {
 	}
 }
 
-// check reads the topic from its beginning and compares the last value of each key. It returns how many records there were.
+// check reads the topic from its beginning and compares the last value of each key.
+// It returns how many records there were.
 func (w *compacted) check(when string) int {
 	w.t.Helper()
 	client := w.c.Client(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
@@ -91,10 +92,12 @@ func TestACompactedTopicKeepsTheLastValueOfEachKey(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		set := func(s string) *string { return &s }
 		c.CreateTopic("t", 1, 3, map[string]*string{
-			"cleanup.policy": set("compact"), "segment.ms": set("3000"), "min.cleanable.dirty.ratio": set("0.1"), "delete.retention.ms": set("1000"),
+			"cleanup.policy": set("compact"), "segment.ms": set("3000"),
+			"min.cleanable.dirty.ratio": set("0.1"), "delete.retention.ms": set("1000"),
 		})
 		w := &compacted{t: t, c: c, client: c.Client(kgo.ProducerBatchCompression(kgo.ZstdCompression())), last: map[string]string{}}
-		if err := w.client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("no key")}).FirstErr(); !errors.Is(err, kerr.InvalidRecord) {
+		err := w.client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("no key")}).FirstErr()
+		if !errors.Is(err, kerr.InvalidRecord) {
 			t.Fatalf("a record without a key: %v", err)
 		}
 		w.write(5)

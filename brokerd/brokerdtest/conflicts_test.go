@@ -51,7 +51,8 @@ func TestFindCoordinatorSaysWhyTheOffsetsTopicIsMissing(t *testing.T) {
 			t.Errorf("the error is %q", got)
 		}
 		begun := time.Now()
-		if _, err := req.RequestWith(t.Context(), c.Client().Broker(1)); err != nil || time.Since(begun) < 100*time.Millisecond {
+		if _, err := req.RequestWith(t.Context(), c.Client().Broker(1)); err != nil ||
+			time.Since(begun) < 100*time.Millisecond {
 			t.Errorf("a retry was not slowed down: %v after %s", err, time.Since(begun))
 		}
 	})

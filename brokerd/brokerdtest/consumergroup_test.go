@@ -46,7 +46,9 @@ func (m *crowdMember) partitions() []int32 {
 
 // sendHeartbeat sends a heartbeat, and retries while the coordinator moves or loads its partition. franz-go does that
 // for other requests, but not for this one.
-func sendHeartbeat(ctx context.Context, client *kgo.Client, req *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
+func sendHeartbeat(
+	ctx context.Context, client *kgo.Client, req *kmsg.ConsumerGroupHeartbeatRequest,
+) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	resp, err := req.RequestWith(ctx, client)
 	for try := 0; try < 30 && (err != nil || kerr.IsRetriable(kerr.ErrorForCode(resp.ErrorCode))); try++ {
 		time.Sleep(time.Second)
@@ -221,14 +223,17 @@ func (a *application) expect(client *kgo.Client, kind string, members int) {
 	a.t.Helper()
 	time.Sleep(30 * time.Second)
 	listed, err := kmsg.NewPtrListGroupsRequest().RequestWith(a.t.Context(), client)
-	if err != nil || len(listed.Groups) != 1 || listed.Groups[0].GroupType != kind || listed.Groups[0].GroupState != "Stable" {
+	if err != nil || len(listed.Groups) != 1 ||
+		listed.Groups[0].GroupType != kind || listed.Groups[0].GroupState != "Stable" {
 		a.t.Fatalf("want a stable group of type %s, got %+v, %v", kind, listed, err)
 	}
 	a.mu.Lock()
 	want := len(a.read) + len(a.owners)
 	a.mu.Unlock()
 	for p := range int32(6) {
-		if err := client.ProduceSync(a.t.Context(), &kgo.Record{Topic: "t", Partition: p, Value: fmt.Append(nil, want, p)}).FirstErr(); err != nil {
+		err := client.ProduceSync(a.t.Context(),
+			&kgo.Record{Topic: "t", Partition: p, Value: fmt.Append(nil, want, p)}).FirstErr()
+		if err != nil {
 			a.t.Fatal(err)
 		}
 	}
@@ -264,7 +269,8 @@ func TestAnApplicationChangesItsGroupProtocolWhileItRuns(t *testing.T) {
 		stopSecond()
 		stopFourth := a.start("new 2", kgo.ConsumeTopics("^t$"), kgo.ConsumeRegex(), kgo.ServerSideBalancer())
 		a.expect(client, "consumer", 2)
-		if counts := c.Brokers[0].Status().Groups.Consumers; counts.Groups != 1 || counts.Members != 2 || counts.Expired != 0 {
+		counts := c.Brokers[0].Status().Groups.Consumers
+		if counts.Groups != 1 || counts.Members != 2 || counts.Expired != 0 {
 			t.Errorf("the metrics have %+v", counts)
 		}
 
@@ -286,7 +292,8 @@ func TestGroupConfigsReachTheMembers(t *testing.T) {
 		client := c.Client()
 		alter := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		alter.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
-			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g",
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
 				{Name: "consumer.session.timeout.ms", Value: new("55000")},
 			},
 		}}

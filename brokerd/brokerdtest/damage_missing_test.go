@@ -16,7 +16,8 @@ func TestAMissingLogLosesAgainstAReplicaThatLeftTheISR(t *testing.T) {
 		for _, b := range []*brokerdtest.Broker{third, second, first} {
 			o.stopCleanly(b)
 		}
-		err := errors.Join(os.RemoveAll(filepath.Join(first.Dir, "partitions")), os.Remove(filepath.Join(first.Dir, "high-watermarks")))
+		err := errors.Join(os.RemoveAll(filepath.Join(first.Dir, "partitions")),
+			os.Remove(filepath.Join(first.Dir, "high-watermarks")))
 		wantError(o.t, "remove", err, nil)
 		o.Start(first)
 		time.Sleep(3 * time.Second)

@@ -22,7 +22,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
-// withDamage runs a test with the records 0 to 4 in t-0, each in its own batch. The brokers purge all strays that they may.
+// withDamage runs a test with the records 0 to 4 in t-0, each in its own batch.
+// The brokers purge all strays that they may.
 func withDamage(t *testing.T, minISR string, test func(o *outage, first, second, third *brokerdtest.Broker)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -59,7 +60,8 @@ func flip(batch, position int) func([]byte) []byte {
 }
 
 var kindsOfDamage = map[string]func([]byte) []byte{
-	"value": flip(1, inValue), "last value": flip(4, inValue), "base offset": flip(2, inBaseOffset), "length": flip(4, inLength),
+	"value": flip(1, inValue), "last value": flip(4, inValue),
+	"base offset": flip(2, inBaseOffset), "length": flip(4, inLength),
 	"epoch": flip(1, inEpochLow), "last epoch": flip(4, inEpochHigh), "short": func(b []byte) []byte { return b[:len(b)/2] },
 }
 
@@ -269,7 +271,8 @@ func TestARepairThatCannotEndKeepsTheLastGoodCopy(t *testing.T) {
 		if now := o.Partition("t", 0); now.LeaderEpoch != before.LeaderEpoch || len(now.ISR) != 2 {
 			o.t.Errorf("the partition went from %+v to %+v", before, now)
 		}
-		if !o.holds(first, "stray/*/*.log", 1) || !o.holds(second, "partitions/*/*.log", 4) || !o.holds(third, "partitions/*/*.log", 4) {
+		if !o.holds(first, "stray/*/*.log", 1) || !o.holds(second, "partitions/*/*.log", 4) ||
+			!o.holds(third, "partitions/*/*.log", 4) {
 			o.t.Error("a good copy of a record was deleted")
 		}
 	})

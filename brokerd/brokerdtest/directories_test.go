@@ -146,7 +146,8 @@ func (j *jbod) checkOnlyLostMoved(t *testing.T, topic string, before map[int32]f
 	for p, was := range before {
 		now := j.Partition(topic, p)
 		moved := was.Leader == 1 && slices.Contains(lost, p)
-		if (now.Leader != was.Leader) != moved || now.Leader < 0 || slices.Contains(kept, p) && now.PartitionEpoch != was.PartitionEpoch {
+		if (now.Leader != was.Leader) != moved || now.Leader < 0 ||
+			slices.Contains(kept, p) && now.PartitionEpoch != was.PartitionEpoch {
 			t.Errorf("partition %d: leader %d, was %d; partition epoch %d, was %d; in the directory that failed: %t",
 				p, now.Leader, was.Leader, now.PartitionEpoch, was.PartitionEpoch, slices.Contains(lost, p))
 		}
@@ -191,8 +192,10 @@ func TestABrokerEndsWithItsLastDirectory(t *testing.T) {
 		elsewhere bool
 		words     string
 	}{
-		"metadata log":                     {func(j *jbod) string { return j.dirs[0] }, false, "metadata log"},
-		"both, the metadata log elsewhere": {func(j *jbod) string { return filepath.Dir(filepath.Dir(j.dirs[0])) }, true, "no log directory is left"},
+		"metadata log": {func(j *jbod) string { return j.dirs[0] }, false, "metadata log"},
+		"both, the metadata log elsewhere": {func(j *jbod) string {
+			return filepath.Dir(filepath.Dir(j.dirs[0]))
+		}, true, "no log directory is left"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -205,7 +208,8 @@ func TestABrokerEndsWithItsLastDirectory(t *testing.T) {
 				j.disk.breakBelow(c.bad(j))
 				client := j.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 				for p := range int32(4) {
-					if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: p, Value: []byte("x")}).FirstErr(); err != nil {
+					err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: p, Value: []byte("x")}).FirstErr()
+					if err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -355,7 +359,8 @@ func TestAReplicaInTwoDirectoriesIsRefused(t *testing.T) {
 		}
 		err = j.TryStart(j.Brokers[0])
 		var refused *exit.Error
-		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, replicas[0]) || !strings.Contains(refused.Cause, copied) || !strings.HasSuffix(refused.Fix, j.dirs[0]) {
+		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, replicas[0]) ||
+			!strings.Contains(refused.Cause, copied) || !strings.HasSuffix(refused.Fix, j.dirs[0]) {
 			t.Fatalf("started: %v, %+v", err, refused)
 		}
 		if err := os.Remove(copied); err != nil {
@@ -431,7 +436,8 @@ func restoreWithout(t *testing.T, spoil func(t *testing.T, j *jbod, id fsm.Parti
 	write := func(n int) {
 		for range n {
 			value := fmt.Sprint(len(want))
-			if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Partition: partition, Value: []byte(value)}).FirstErr(); err != nil {
+			err := client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Partition: partition, Value: []byte(value)}).FirstErr()
+			if err != nil {
 				t.Fatal(err)
 			}
 			want = append(want, value)

@@ -199,7 +199,8 @@ func TestAcksOneWaitsForTheLeadersDiskAndSharesSyncs(t *testing.T) {
 		c.CreateTopic("t", 1, 3, map[string]*string{"flush.messages": new("1")})
 		disk := c.disks[c.Partition("t", 0).Leader]
 		disk.setDelay(time.Second)
-		client := c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(5),
+		client := c.Client(kgo.RequiredAcks(kgo.LeaderAck()),
+			kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(5),
 			kgo.ProducerBatchMaxBytes(1024), kgo.ProducerBatchCompression(kgo.NoCompression()))
 		var records []*kgo.Record
 		var want []string
@@ -238,11 +239,13 @@ func TestOtherTopicsDoNotWaitForADurableOne(t *testing.T) {
 		for _, d := range c.disks {
 			d.setDelay(syncTime)
 		}
-		client, other := c.Client(kgo.ProducerLinger(0)), c.Client(kgo.ProducerLinger(0), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+		client, other := c.Client(kgo.ProducerLinger(0)), c.Client(kgo.ProducerLinger(0),
+			kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 		want := produce(t, client, "t", 0, 1)
 		produce(t, other, "other", 0, 3)
 		for _, value := range []string{"1", "1000", "1"} {
-			if _, err := kadm.NewClient(client).AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "flush.messages", Value: &value}}, "t"); err != nil {
+			if _, err := kadm.NewClient(client).AlterTopicConfigs(t.Context(),
+				[]kadm.AlterConfig{{Name: "flush.messages", Value: &value}}, "t"); err != nil {
 				t.Fatal(err)
 			}
 			c.AwaitSame()

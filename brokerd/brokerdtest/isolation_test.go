@@ -23,7 +23,8 @@ import (
 // askBroker sends one request to one broker.
 func askBroker[R kmsg.Response](t *testing.T, c *brokerdtest.Cluster, b *brokerdtest.Broker, req kmsg.Request) R {
 	t.Helper()
-	conn, err := wire.Dial(t.Context(), b.Name+":9092", wire.Options{Dial: c.Quorum.Net.Host("client").Dial, Timeout: time.Minute})
+	conn, err := wire.Dial(t.Context(), b.Name+":9092",
+		wire.Options{Dial: c.Quorum.Net.Host("client").Dial, Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +64,8 @@ func TestReplacedLeaderReturnsNoOldOffset(t *testing.T) {
 					c.Quorum.Net.Partition(b.Name, other.Name)
 				}
 			}
-			c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()).ProduceSync(context.Background(), &kgo.Record{Topic: "t"})
+			c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()).ProduceSync(context.Background(),
+				&kgo.Record{Topic: "t"})
 			c.AwaitISR("t", 0, b.ID)
 			c.AwaitSame()
 			cutFromQuorum(c, b)
@@ -111,7 +113,8 @@ func TestCutOffBrokerSendsClientsAway(t *testing.T) {
 		for c.Leader("t", led) != old {
 			led++
 		}
-		client := c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProduceRequestTimeout(time.Minute), kgo.MetadataMinAge(100*time.Millisecond))
+		client := c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()),
+			kgo.ProduceRequestTimeout(time.Minute), kgo.MetadataMinAge(100*time.Millisecond))
 		write := func() {
 			if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: led}).FirstErr(); err != nil {
 				t.Fatal(err)
@@ -129,17 +132,23 @@ func TestCutOffBrokerSendsClientsAway(t *testing.T) {
 			t.Errorf("skiff_broker_isolated_leaders is %v, want 2", got)
 		}
 		metadata := askBroker[*kmsg.MetadataResponse](t, c, old, &kmsg.MetadataRequest{Version: 9})
-		if metadata.ControllerID == old.ID || len(metadata.Brokers) != 2 || slices.ContainsFunc(metadata.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == old.ID }) {
+		if metadata.ControllerID == old.ID || len(metadata.Brokers) != 2 ||
+			slices.ContainsFunc(metadata.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == old.ID }) {
 			t.Errorf("the broker still offers itself: %+v", metadata)
 		}
 		fetch := &kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxBytes: 1000, Topics: []kmsg.FetchRequestTopic{
 			{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{Partition: led, PartitionMaxBytes: 1000}}},
 		}}
 		for what, codes := range map[string][2]int16{
-			"Fetch":           {askBroker[*kmsg.FetchResponse](t, c, old, fetch).Topics[0].Partitions[0].ErrorCode, kerr.NotLeaderForPartition.Code},
-			"OffsetFetch":     {askBroker[*kmsg.OffsetFetchResponse](t, c, old, &kmsg.OffsetFetchRequest{Version: 5, Group: "g"}).ErrorCode, kerr.NotCoordinator.Code},
-			"FindCoordinator": {askBroker[*kmsg.FindCoordinatorResponse](t, c, old, &kmsg.FindCoordinatorRequest{Version: 2, CoordinatorKey: "g"}).ErrorCode, kerr.CoordinatorNotAvailable.Code},
-			"ListGroups":      {askBroker[*kmsg.ListGroupsResponse](t, c, old, &kmsg.ListGroupsRequest{}).ErrorCode, kerr.CoordinatorNotAvailable.Code},
+			"Fetch": {
+				askBroker[*kmsg.FetchResponse](t, c, old, fetch).Topics[0].Partitions[0].ErrorCode, kerr.NotLeaderForPartition.Code,
+			},
+			"OffsetFetch": {askBroker[*kmsg.OffsetFetchResponse](t, c, old,
+				&kmsg.OffsetFetchRequest{Version: 5, Group: "g"}).ErrorCode, kerr.NotCoordinator.Code},
+			"FindCoordinator": {askBroker[*kmsg.FindCoordinatorResponse](t, c, old,
+				&kmsg.FindCoordinatorRequest{Version: 2, CoordinatorKey: "g"}).ErrorCode, kerr.CoordinatorNotAvailable.Code},
+			"ListGroups": {askBroker[*kmsg.ListGroupsResponse](t, c, old,
+				&kmsg.ListGroupsRequest{}).ErrorCode, kerr.CoordinatorNotAvailable.Code},
 		} {
 			if codes[0] != codes[1] {
 				t.Errorf("%s returns error code %d, want %d", what, codes[0], codes[1])
@@ -165,7 +174,8 @@ func TestLeadersKeepServingWithoutAQuorum(t *testing.T) {
 		for range 300 {
 			time.Sleep(100 * time.Millisecond)
 			if offset, code := latestOffset(t, c, leader); offset != 3 || code != 0 || !leader.Status().Ready {
-				t.Fatalf("an idle leader returns offset %d and error code %d; not ready: %q", offset, code, leader.Status().NotReady)
+				t.Fatalf("an idle leader returns offset %d and error code %d; not ready: %q",
+					offset, code, leader.Status().NotReady)
 			}
 		}
 		want = append(want, produce(t, client, "t", 3, 3)...)

@@ -97,7 +97,8 @@ func TestADeposedLeaderTruncates(t *testing.T) {
 		c.CreateTopic("t", 1, 3, nil)
 		want := produce(t, c.Client(), "t", 0, 5)
 		old := c.Leader("t", 0)
-		lonely := c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(), kgo.MetadataMinAge(time.Minute), kgo.MetadataMaxAge(time.Hour))
+		lonely := c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(),
+			kgo.MetadataMinAge(time.Minute), kgo.MetadataMaxAge(time.Hour))
 		if err := lonely.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("record 5")}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}

@@ -25,7 +25,8 @@ func produceSlowly(t *testing.T, client *kgo.Client, first, n int) (sent []strin
 }
 
 func (c *durableCluster) setFlushMessages(t *testing.T, value string) {
-	if _, err := kadm.NewClient(c.Client()).AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "flush.messages", Value: &value}}, "t"); err != nil {
+	if _, err := kadm.NewClient(c.Client()).AlterTopicConfigs(t.Context(),
+		[]kadm.AlterConfig{{Name: "flush.messages", Value: &value}}, "t"); err != nil {
 		t.Fatal(err)
 	}
 	c.AwaitSame()

@@ -75,17 +75,22 @@ func TestLagCountsMarkersButTheyHaveNoAge(t *testing.T) {
 			wantError(t, "EndTxn", p.end(true), nil)
 			time.Sleep(100 * time.Second)
 		}
-		for group, offsets := range map[string][]int64{"first": {0, 3}, "second": {3, 1}, "done": {3, 3}, "beyond": {9, 2}, "partly": {-1, 4}} {
+		for group, offsets := range map[string][]int64{
+			"first": {0, 3}, "second": {3, 1}, "done": {3, 3}, "beyond": {9, 2}, "partly": {-1, 4},
+		} {
 			commitAt(t, c.Cluster, admin, group, "t", offsets...)
 		}
 		time.Sleep(lagRound)
 		got := scrapeLag(t, c.Cluster)
 		wantSeries(t, got, map[string]float64{
-			"lag first 0 t": 4, "lag first 1 t": 1, "lag_sum first t": 5, "current_offset first 1 t": 3, "members first": 0, "lag_unknown_partitions first t": 0,
-			"lag_sum done t": 2, "lag_seconds done t": 0, "lag beyond 0 t": -5, "lag_sum beyond t": 2, "lag partly 0 t": absent, "lag_sum partly t": 0,
+			"lag first 0 t": 4, "lag first 1 t": 1, "lag_sum first t": 5,
+			"current_offset first 1 t": 3, "members first": 0, "lag_unknown_partitions first t": 0,
+			"lag_sum done t": 2, "lag_seconds done t": 0, "lag beyond 0 t": -5,
+			"lag_sum beyond t": 2, "lag partly 0 t": absent, "lag_sum partly t": 0,
 		})
 		first, second := got["lag_seconds first t"], got["lag_seconds second t"]
-		if apartMs := math.Round(1000 * (first - second)); second < 100 || second > 120 || apartMs < 100_000 || apartMs > 101_000 {
+		apartMs := math.Round(1000 * (first - second))
+		if second < 100 || second > 120 || apartMs < 100_000 || apartMs > 101_000 {
 			t.Errorf("the oldest records are %v s and %v s old, want about 210 and 110", first, second)
 		}
 
@@ -100,7 +105,8 @@ func TestLagCountsMarkersButTheyHaveNoAge(t *testing.T) {
 			t.Errorf("below the log start offset: %v", got)
 		}
 		wantSeries(t, scrape(t, c.Leader("t", 0)), map[string]float64{
-			"kafka_topic_partition_oldest_offset 0 t": 2, "kafka_topic_partition_current_offset 0 t": 4, "kafka_topic_partition_current_offset 1 t": absent, "kafka_topic_partitions t": 2,
+			"kafka_topic_partition_oldest_offset 0 t": 2, "kafka_topic_partition_current_offset 0 t": 4,
+			"kafka_topic_partition_current_offset 1 t": absent, "kafka_topic_partitions t": 2,
 		})
 
 		if _, err := admin.DeleteTopic(t.Context(), "t"); err != nil {
@@ -163,7 +169,8 @@ func TestUnknownLagIsAbsent(t *testing.T) {
 		time.Sleep(lagRound)
 		begun := time.Now()
 		wantSeries(t, scrapeLag(t, c.Cluster), map[string]float64{
-			local: 4, remote: absent, "lag_sum g t": absent, "lag_seconds g t": absent, "lag_unknown_partitions g t": 1, "current_offset g 1 t": 1,
+			local: 4, remote: absent, "lag_sum g t": absent, "lag_seconds g t": absent,
+			"lag_unknown_partitions g t": 1, "current_offset g 1 t": 1,
 		})
 		if took := time.Since(begun); took > 0 {
 			t.Errorf("the scrape waited for %s", took)
@@ -182,12 +189,15 @@ func TestLagNeedsOnlyClusterAction(t *testing.T) {
 		users := map[string]fsm.Secret{"broker": "pencil", "eve": "pencil"}
 		c := brokerdtest.New(t, 1, 2, func(cfg *brokerd.Config) {
 			addInternalListener(cfg)
-			cfg.Listeners[1].Security.SASL = sasl.NewServer(sasl.Config{Mechanisms: []string{sasl.Plain}, Passwords: users}, cfg.Logger)
+			cfg.Listeners[1].Security.SASL = sasl.NewServer(sasl.Config{Mechanisms: []string{sasl.Plain}, Passwords: users},
+				cfg.Logger)
 			cfg.InterBroker, cfg.InterBrokerSASL = "INTERNAL", plain.Auth{User: "broker", Pass: "pencil"}.AsMechanism()
 			cfg.Access, cfg.OffsetsTopic.Partitions = access.Settings{Enabled: true, SuperUsers: []string{"User:ANONYMOUS"}}, 1
 		})
 		admin := kadm.NewClient(c.Client())
-		if created, err := admin.CreateACLs(t.Context(), kadm.NewACLs().Allow("User:broker").Clusters().ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpClusterAction)); err != nil || created[0].Err != nil {
+		if created, err := admin.CreateACLs(t.Context(),
+			kadm.NewACLs().Allow("User:broker").Clusters().ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpClusterAction)); err != nil ||
+			created[0].Err != nil {
 			t.Fatal(created, err)
 		}
 		c.CreateTopic("t", 2, 2, nil)
@@ -198,9 +208,12 @@ func TestLagNeedsOnlyClusterAction(t *testing.T) {
 			t.Errorf("%v", got)
 		}
 
-		req := &kmsg.ListOffsetsRequest{Version: 6, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: -1}}}}}
+		req := &kmsg.ListOffsetsRequest{Version: 6, Topics: []kmsg.ListOffsetsRequestTopic{
+			{Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: -1}}},
+		}}
 		req.UnknownTags.Set(20005, []byte{1})
-		eve := c.Client(kgo.SeedBrokers(c.Leader("t", 0).Name+":9094"), kgo.SASL(plain.Auth{User: "eve", Pass: "pencil"}.AsMechanism()))
+		eve := c.Client(kgo.SeedBrokers(c.Leader("t", 0).Name+":9094"),
+			kgo.SASL(plain.Auth{User: "eve", Pass: "pencil"}.AsMechanism()))
 		resp, err := req.RequestWith(t.Context(), eve.SeedBrokers()[0])
 		if err != nil {
 			t.Fatal(err)

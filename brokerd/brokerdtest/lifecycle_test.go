@@ -201,7 +201,8 @@ func TestABrokerIDThatIsAliveElsewhereIsRefused(t *testing.T) {
 		c.Start(twin)
 		err := c.Ended(twin)
 		var refused *exit.Error
-		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, "broker 1 conflicts with a running broker") || refused.Fix == "" {
+		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused ||
+			!strings.Contains(refused.Cause, "broker 1 conflicts with a running broker") || refused.Fix == "" {
 			t.Fatalf("the second holder of an id ends with %v", err)
 		}
 		c.AwaitReady()
@@ -214,7 +215,8 @@ func TestWrongIdentityIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		b := c.Brokers[0]
-		if err := c.TryStart(&brokerdtest.Broker{ID: 9, Name: b.Name, Dir: b.Dir}); err == nil || !strings.Contains(err.Error(), "belongs to broker 1, this process is configured as broker 9") {
+		if err := c.TryStart(&brokerdtest.Broker{ID: 9, Name: b.Name, Dir: b.Dir}); err == nil ||
+			!strings.Contains(err.Error(), "belongs to broker 1, this process is configured as broker 9") {
 			t.Fatalf("another id on the directory of broker 1: %v", err)
 		}
 		other := brokerdtest.New(t, 1, 1, nil)
@@ -223,7 +225,9 @@ func TestWrongIdentityIsRefused(t *testing.T) {
 		other.Start(moved)
 		err := other.Ended(moved)
 		var refused *exit.Error
-		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, c.Image().ClusterID()) || !strings.Contains(refused.Cause, other.Image().ClusterID()) {
+		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused ||
+			!strings.Contains(refused.Cause, c.Image().ClusterID()) ||
+			!strings.Contains(refused.Cause, other.Image().ClusterID()) {
 			t.Fatalf("a broker of another cluster ends with %v", err)
 		}
 	})

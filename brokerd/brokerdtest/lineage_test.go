@@ -41,7 +41,8 @@ func TestABrokerThatIsAwayIsWaitedFor(t *testing.T) {
 		if n := c.Image().NumAwaiting(); n != 2 {
 			t.Fatalf("%d partitions await inventories, want both: one of two replicas is away", n)
 		}
-		resp, err := c.Controller().ElectAwaiting(t.Context(), &controllerv1.ElectAwaitingRequest{Partitions: []*controllerv1.TopicPartition{{Topic: "waits"}}})
+		resp, err := c.Controller().ElectAwaiting(t.Context(),
+			&controllerv1.ElectAwaitingRequest{Partitions: []*controllerv1.TopicPartition{{Topic: "waits"}}})
 		if err != nil || len(resp.GetElections()) != 1 || resp.GetElections()[0].GetLogEndOffset() != 5 {
 			t.Fatalf("elect: %v, %v", resp, err)
 		}
@@ -52,7 +53,8 @@ func TestABrokerThatIsAwayIsWaitedFor(t *testing.T) {
 		c.AwaitISR("waits", 0, 1, 2)
 		same(t, want, consume(t, c, "both", len(want)))
 		id := fsm.PartitionID{Topic: topicID(t, c, "waits")}
-		if e, ok := c.Image().RecoveryElection(id); !ok || len(e.Late) != 1 || e.Late[0].Broker != long.ID || e.Late[0].LogEndOffset != 8 {
+		e, ok := c.Image().RecoveryElection(id)
+		if !ok || len(e.Late) != 1 || e.Late[0].Broker != long.ID || e.Late[0].LogEndOffset != 8 {
 			t.Fatalf("what the election cost is %+v", e)
 		}
 		if got := consume(t, c, "waits", 5); len(got) != 5 {
@@ -99,7 +101,9 @@ func TestAForeignLineageIsAdoptedByHand(t *testing.T) {
 		for _, b := range c.Brokers {
 			err := c.Ended(b)
 			var refused *exit.Error
-			if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, first.Lineage().ID.String()) || !strings.Contains(refused.Cause, second.Lineage().ID.String()) ||
+			if !errors.As(err, &refused) || refused.Code != exit.CodeRefused ||
+				!strings.Contains(refused.Cause, first.Lineage().ID.String()) ||
+				!strings.Contains(refused.Cause, second.Lineage().ID.String()) ||
 				!strings.Contains(refused.Fix, "skiff broker adopt --data-dir "+b.Dir) {
 				t.Fatalf("I19: a broker of another lineage ends with %v, %+v", err, refused)
 			}
@@ -155,7 +159,8 @@ func adopt(t *testing.T, b *brokerdtest.Broker, theirs *fsm.Image) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if a.NodeID != b.ID || a.NotNeeded != "" || len(a.Kept) != 1 || len(a.Put) != 1 || a.Put[0].Topic.Name != "later" || a.Aside == "" || len(list(t, b, "partitions")) != len(before) {
+		if a.NodeID != b.ID || a.NotNeeded != "" || len(a.Kept) != 1 || len(a.Put) != 1 ||
+			a.Put[0].Topic.Name != "later" || a.Aside == "" || len(list(t, b, "partitions")) != len(before) {
 			t.Fatalf("plan %+v", a)
 		}
 		if err := a.Close(); err != nil {
@@ -193,7 +198,8 @@ func TestAnotherClusterIsNotAdoptedByTheWay(t *testing.T) {
 		theirs := c.RestoreElsewhere(saved).ClusterID
 		_, err := logdir.PlanAdoption(logdir.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image()})
 		var refused *exit.Error
-		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, ours) || !strings.Contains(refused.Cause, theirs) || !strings.Contains(refused.Fix, "--cluster-id "+theirs) {
+		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, ours) ||
+			!strings.Contains(refused.Cause, theirs) || !strings.Contains(refused.Fix, "--cluster-id "+theirs) {
 			t.Fatalf("%v, %+v", err, refused)
 		}
 		if _, err := logdir.PlanAdoption(logdir.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image(), ClusterID: ours}); err == nil {
@@ -226,8 +232,10 @@ func TestAQuorumThatWasInitialisedAgainIsNamedAsTheCause(t *testing.T) {
 			t.Fatal(err)
 		}
 		var refused *exit.Error
-		if err := c.Ended(c.Brokers[0]); !errors.As(err, &refused) || refused.Code != exit.CodeRefused || strings.Contains(refused.Cause, "restore") ||
-			!strings.Contains(refused.Cause, "initialised separately") || !strings.Contains(refused.Fix, "docs/operate/recovery.md") {
+		err := c.Ended(c.Brokers[0])
+		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || strings.Contains(refused.Cause, "restore") ||
+			!strings.Contains(refused.Cause, "initialised separately") ||
+			!strings.Contains(refused.Fix, "docs/operate/recovery.md") {
 			t.Fatalf("the broker exited with %v", err)
 		}
 	})

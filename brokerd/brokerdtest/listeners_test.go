@@ -20,10 +20,12 @@ func addInternalListener(cfg *brokerd.Config) {
 	cfg.Listeners = append(cfg.Listeners, brokerd.Listener{Name: "INTERNAL", Address: fmt.Sprintf("b%d:9094", cfg.NodeID)})
 }
 
-// fetchAs sends a Fetch for offset 1 of partition t-0 in the name of a follower, and returns the partition's error code.
+// fetchAs sends a Fetch for offset 1 of partition t-0 in the name of a follower, and returns the partition's error
+// code.
 func fetchAs(t *testing.T, c *brokerdtest.Cluster, follower *brokerdtest.Broker, address string) int16 {
 	t.Helper()
-	conn, err := wire.Dial(t.Context(), address, wire.Options{Dial: c.Quorum.Net.Host("client").Dial, Timeout: time.Minute})
+	conn, err := wire.Dial(t.Context(), address,
+		wire.Options{Dial: c.Quorum.Net.Host("client").Dial, Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -65,8 +65,11 @@ func TestPowerFailureOfAllBrokers(t *testing.T) {
 func dropFromISR(t *testing.T, c *brokerdtest.Cluster, leader, follower *brokerdtest.Broker) {
 	t.Helper()
 	c.Quorum.Net.Partition(leader.Name, follower.Name)
-	for _, hold := range []metadatav1.BrokerHold{metadatav1.BrokerHold_BROKER_HOLD_FENCED, metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED} {
-		if _, err := c.Controller().HoldBroker(t.Context(), &controllerv1.HoldBrokerRequest{BrokerId: follower.ID, Hold: hold}); err != nil {
+	for _, hold := range []metadatav1.BrokerHold{
+		metadatav1.BrokerHold_BROKER_HOLD_FENCED, metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED,
+	} {
+		_, err := c.Controller().HoldBroker(t.Context(), &controllerv1.HoldBrokerRequest{BrokerId: follower.ID, Hold: hold})
+		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(3 * time.Second)
@@ -79,7 +82,8 @@ func TestUncleanElectionPicksTheLongestLog(t *testing.T) {
 		"by request": func(t *testing.T, c *brokerdtest.Cluster) error {
 			req := &controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN, ValidateOnly: true}
 			dry, err := c.Controller().ElectLeaders(t.Context(), req)
-			if text := strings.Join(dry.GetDryRun().GetIrreversible(), "\n"); !strings.Contains(text, "log end offsets: 10 on broker") {
+			text := strings.Join(dry.GetDryRun().GetIrreversible(), "\n")
+			if !strings.Contains(text, "log end offsets: 10 on broker") {
 				t.Errorf("the dry run does not show the logs: %q, %v", text, err)
 			}
 			req.ValidateOnly = false

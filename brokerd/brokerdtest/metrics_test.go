@@ -63,7 +63,9 @@ func TestMetricsShowTrafficLatencyAndCapacity(t *testing.T) {
 				t.Errorf("%s is %v, want %v and not 0", name, got[name], want)
 			}
 		}
-		if free, total := got["skiff_broker_log_dir_free_bytes "+leader.Dir], got["skiff_broker_log_dir_capacity_bytes "+leader.Dir]; free <= 0 || free > total {
+		free, total := got["skiff_broker_log_dir_free_bytes "+
+			leader.Dir], got["skiff_broker_log_dir_capacity_bytes "+leader.Dir]
+		if free <= 0 || free > total {
 			t.Errorf("%v of %v bytes are free", free, total)
 		}
 		if _, err := kadm.NewClient(c.Client()).DeleteTopic(t.Context(), "t"); err != nil {
@@ -84,16 +86,18 @@ func TestFetchMetricsSeparateWaitingFromWork(t *testing.T) {
 		c.CreateTopic("t", 1, 2, nil)
 		leader := c.Leader("t", 0)
 		for _, offset := range []int64{0, 0, 7} {
-			askBroker[*kmsg.FetchResponse](t, c, leader, &kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxWaitMillis: 2000, MinBytes: 1, MaxBytes: 1, Topics: []kmsg.FetchRequestTopic{
-				{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{FetchOffset: offset}}},
-			}})
+			askBroker[*kmsg.FetchResponse](t, c, leader, &kmsg.FetchRequest{Version: 4, ReplicaID: -1,
+				MaxWaitMillis: 2000, MinBytes: 1, MaxBytes: 1, Topics: []kmsg.FetchRequestTopic{
+					{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{FetchOffset: offset}}},
+				}})
 		}
 		got := scrape(t, leader)
 		wantSeries(t, got, map[string]float64{
 			"skiff_broker_fetch_wait_seconds_total FetchConsumer": 4, "skiff_broker_fetch_work_seconds FetchConsumer": 3,
 			"kafka_network_requestmetrics_errors_total OFFSET_OUT_OF_RANGE Fetch": 1,
 		})
-		if s := leader.Status().Kafka; s.ConsumerFetches.Work.Time+s.FollowerFetches.Work.Time != 0 || s.FollowerFetches.Work.Requests == 0 || s.FollowerFetches.Idle < 3*time.Second {
+		if s := leader.Status().Kafka; s.ConsumerFetches.Work.Time+s.FollowerFetches.Work.Time != 0 ||
+			s.FollowerFetches.Work.Requests == 0 || s.FollowerFetches.Idle < 3*time.Second {
 			t.Errorf("consumers %+v, followers %+v", s.ConsumerFetches, s.FollowerFetches)
 		}
 	})
@@ -113,12 +117,14 @@ func TestMetricsShowAMoveAndALaggingFollower(t *testing.T) {
 		c.Quorum.Net.Partition(leader.Name, target.Name)
 		produce(t, client, "t", 0, 5)
 		to := []int32{leader.ID, follower.ID, target.ID}
-		if _, err := kadm.NewClient(client).AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{"t": {0: to}}); err != nil {
+		if _, err := kadm.NewClient(client).AlterPartitionAssignments(t.Context(),
+			kadm.AlterPartitionAssignmentsReq{"t": {0: to}}); err != nil {
 			t.Fatal(err)
 		}
 		c.AwaitSame()
 		const moves, bytes = "kafka_server_replicamanager_reassigningpartitions", "skiff_broker_reassignment_remaining_bytes"
-		behind, unknown := fmt.Sprint("skiff_broker_follower_lag_records ", follower.ID), fmt.Sprint("skiff_broker_follower_lag_records ", target.ID)
+		behind, unknown := fmt.Sprint("skiff_broker_follower_lag_records ",
+			follower.ID), fmt.Sprint("skiff_broker_follower_lag_records ", target.ID)
 		got := scrape(t, leader)
 		wantSeries(t, got, map[string]float64{moves: 1, bytes: got["kafka_log_log_size 0 t"], behind: 5, unknown: absent})
 		c.Heal(leader)

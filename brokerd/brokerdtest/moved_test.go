@@ -149,7 +149,8 @@ func grow(t *testing.T, c *brokerdtest.Cluster, count int32) (back []int32) {
 	t.Helper()
 	controller := c.Controller()
 	c.Await("the topic to grow", func() bool {
-		resp, err := controller.CreatePartitions(t.Context(), &controllerv1.CreatePartitionsRequest{Topics: []*controllerv1.GrowingTopic{{Name: "t", Count: count}}})
+		resp, err := controller.CreatePartitions(t.Context(),
+			&controllerv1.CreatePartitionsRequest{Topics: []*controllerv1.GrowingTopic{{Name: "t", Count: count}}})
 		if err != nil || resp.GetTopics()[0].GetError() != nil {
 			return false
 		}

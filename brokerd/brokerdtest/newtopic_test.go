@@ -41,7 +41,8 @@ func TestANewTopicIsReplicatedAtOnceWithoutListingTheOthers(t *testing.T) {
 			return countingConn{conn, &sent}, nil
 		}
 	}, func(c *racks) {
-		batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli()}}, recordbatch.BuildOptions{})
+		batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli()}},
+			recordbatch.BuildOptions{})
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -53,10 +54,12 @@ func TestANewTopicIsReplicatedAtOnceWithoutListingTheOthers(t *testing.T) {
 		c.write() // the followers begin new polls
 		begun := time.Now()
 		c.create("new")
-		resp := askBroker[*kmsg.ProduceResponse](c.t, c.Cluster, c.leader, &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: 10_000, Topics: []kmsg.ProduceRequestTopic{
-			{Topic: "new", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}},
-		}})
-		if code, took := resp.Topics[0].Partitions[0].ErrorCode, time.Since(begun); code != 0 || took > replica.DefaultFetchWaitMax/2 {
+		resp := askBroker[*kmsg.ProduceResponse](c.t, c.Cluster, c.leader, &kmsg.ProduceRequest{Version: 9,
+			Acks: -1, TimeoutMillis: 10_000, Topics: []kmsg.ProduceRequestTopic{
+				{Topic: "new", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}},
+			}})
+		code, took := resp.Topics[0].Partitions[0].ErrorCode, time.Since(begun)
+		if code != 0 || took > replica.DefaultFetchWaitMax/2 {
 			c.t.Errorf("the first record got error %d after %s; it must not wait for the end of a poll", code, took)
 		}
 		if n := sent.Load() - before; n == 0 || n >= others*bytesPerPartition {

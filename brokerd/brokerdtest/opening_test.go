@@ -15,11 +15,14 @@ import (
 )
 
 // askMetadata asks one broker once for topics, and waits as long as a client would.
-func askMetadata(t *testing.T, c *brokerdtest.Cluster, b *brokerdtest.Broker, topics ...string) (map[string]kmsg.MetadataResponseTopic, error) {
+func askMetadata(
+	t *testing.T, c *brokerdtest.Cluster, b *brokerdtest.Broker, topics ...string,
+) (map[string]kmsg.MetadataResponseTopic, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	conn, err := wire.Dial(ctx, b.Name+":9092", wire.Options{ClientID: "client", Dial: c.Quorum.Net.Host("client").Dial, Timeout: 30 * time.Second})
+	conn, err := wire.Dial(ctx, b.Name+":9092",
+		wire.Options{ClientID: "client", Dial: c.Quorum.Net.Host("client").Dial, Timeout: 30 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +107,8 @@ func TestABrokerThatIsKeptFencedAnswers(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("t", 1, 2, nil)
 		b := c.Brokers[1]
-		_, err := c.Controller().HoldBroker(t.Context(), &controllerv1.HoldBrokerRequest{BrokerId: b.ID, Hold: metadatav1.BrokerHold_BROKER_HOLD_FENCED})
+		_, err := c.Controller().HoldBroker(t.Context(),
+			&controllerv1.HoldBrokerRequest{BrokerId: b.ID, Hold: metadatav1.BrokerHold_BROKER_HOLD_FENCED})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -27,7 +27,8 @@ type pacedCluster struct {
 func newPacedCluster(t *testing.T, limited int32, partitions int32, mib int) pacedCluster {
 	c := pacedCluster{Cluster: brokerdtest.New(t, 1, 3, nil), t: t}
 	c.CreateTopic("t", partitions, 1, nil)
-	c.client = c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
+	c.client = c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
 	c.start(1)
 	c.Await("the partitions to be on broker 1", func() bool { return c.moving() == 0 })
 	set, err := kadm.NewClient(c.client).AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{
@@ -47,7 +48,9 @@ func newPacedCluster(t *testing.T, limited int32, partitions int32, mib int) pac
 // write produces one batch with acks=all, and returns how long that took.
 func (c pacedCluster) write(partition int32) time.Duration {
 	begun := time.Now()
-	if err := c.client.ProduceSync(c.t.Context(), &kgo.Record{Topic: "t", Partition: partition, Value: make([]byte, pacedBatchBytes)}).FirstErr(); err != nil {
+	err := c.client.ProduceSync(c.t.Context(),
+		&kgo.Record{Topic: "t", Partition: partition, Value: make([]byte, pacedBatchBytes)}).FirstErr()
+	if err != nil {
 		c.t.Fatal(err)
 	}
 	return time.Since(begun)
@@ -75,7 +78,8 @@ func (c pacedCluster) moving() (n int) {
 	return n
 }
 
-// These tests run in a bubble, so load does not change their times. The first and the last fetch of a copy need not wait.
+// These tests run in a bubble, so load does not change their times.
+// The first and the last fetch of a copy need not wait.
 func TestCopiesArePacedOneAtATime(t *testing.T) {
 	t.Parallel()
 	for name, limited := range map[string]int32{"by the sender": 1, "by the receiver": 2} {
@@ -91,7 +95,8 @@ func TestCopiesArePacedOneAtATime(t *testing.T) {
 				c.Await("one move to end", func() bool { return c.moving() < 2 })
 				first := time.Since(begun)
 				c.Await("both moves to end", func() bool { return c.moving() == 0 })
-				if both := time.Since(begun); first < 5*time.Second || first > 9*time.Second || both < 12*time.Second || both > 17*time.Second {
+				both := time.Since(begun)
+				if first < 5*time.Second || first > 9*time.Second || both < 12*time.Second || both > 17*time.Second {
 					t.Errorf("at 1 MiB/s, two copies of 8 MiB ended after %s and %s", first, both)
 				}
 			})
@@ -149,7 +154,8 @@ func TestASingleReplicaAcceptsWritesWhileItMoves(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newPacedCluster(t, 1, 1, 4)
-		set, err := kadm.NewClient(c.client).AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("2")}})
+		set, err := kadm.NewClient(c.client).AlterBrokerConfigs(t.Context(),
+			[]kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("2")}})
 		if err != nil || set[0].Err != nil {
 			t.Fatalf("set min.insync.replicas: %v, %v", set, err)
 		}

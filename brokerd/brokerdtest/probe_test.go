@@ -122,7 +122,8 @@ func TestAHerdOfBrokersWaitsForItsSessions(t *testing.T) {
 			t.Fatalf("two of three brokers closed at once, and one was fenced after %s", took)
 		}
 		c.Await("the other to be fenced", func() bool { return fenced(c, c.Brokers[1]) })
-		if n := counts(c); n.MassDisconnects == 0 || n.Fencings[active.FencedProbeRefused] != 0 || n.Fencings[active.FencedSessionExpired] != 2 {
+		if n := counts(c); n.MassDisconnects == 0 || n.Fencings[active.FencedProbeRefused] != 0 ||
+			n.Fencings[active.FencedSessionExpired] != 2 {
 			t.Fatalf("counts %+v", n)
 		}
 	})
@@ -143,7 +144,8 @@ func TestABrokerThatRestartsAtOnceIsNotFencedForItsPast(t *testing.T) {
 			t.Fatalf("broker epoch was %d, is %d; not ready: %s", before, now.BrokerEpoch, now.NotReady)
 		}
 		n := counts(c)
-		if n.Fencings[active.FencedProbeRefused] != 0 || n.Fencings[active.FencedSessionExpired] != 0 || n.Fencings[active.FencedRegistered] != 1 {
+		if n.Fencings[active.FencedProbeRefused] != 0 ||
+			n.Fencings[active.FencedSessionExpired] != 0 || n.Fencings[active.FencedRegistered] != 1 {
 			t.Fatalf("counts %+v", n)
 		}
 	})

@@ -28,7 +28,8 @@ func TestEveryReplicaDescribesItsProducers(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := resp.Topics[0].Partitions
-			if p := got[0].ActiveProducers; len(p) != 1 || p[0].ProducerID != id || p[0].LastSequence != 9 || p[0].LastTimestamp <= 0 || p[0].CurrentTxnStartOffset != -1 {
+			if p := got[0].ActiveProducers; len(p) != 1 || p[0].ProducerID != id ||
+				p[0].LastSequence != 9 || p[0].LastTimestamp <= 0 || p[0].CurrentTxnStartOffset != -1 {
 				t.Errorf("%s: got %+v, want producer %d at sequence 9", b.Name, got[0], id)
 			}
 			if got[1].ErrorCode != kerr.UnknownTopicOrPartition.Code {

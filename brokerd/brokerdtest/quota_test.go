@@ -24,7 +24,8 @@ func TestReconnectingClientsStayWithinTheirMutationQuota(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := brokerdtest.New(t, 1, 1, nil)
 			if _, err := kadm.NewClient(c.Client()).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
-				Entity: kadm.ClientQuotaEntity{{Type: "client-id"}}, Ops: []kadm.AlterClientQuotaOp{{Key: fsm.ControllerMutationRate, Value: 1}},
+				Entity: kadm.ClientQuotaEntity{{Type: "client-id"}},
+				Ops:    []kadm.AlterClientQuotaOp{{Key: fsm.ControllerMutationRate, Value: 1}},
 			}}); err != nil {
 				t.Fatal(err)
 			}
@@ -34,12 +35,15 @@ func TestReconnectingClientsStayWithinTheirMutationQuota(t *testing.T) {
 			defer cancel()
 			for i := 0; ctx.Err() == nil && i < 100; i++ {
 				client := c.Client(kgo.MaxVersions(versions))
-				req := &kmsg.CreateTopicsRequest{TimeoutMillis: 10_000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: fmt.Sprint("t", i), NumPartitions: 2, ReplicationFactor: 1}}}
+				req := &kmsg.CreateTopicsRequest{TimeoutMillis: 10_000, Topics: []kmsg.CreateTopicsRequestTopic{
+					{Topic: fmt.Sprint("t", i), NumPartitions: 2, ReplicationFactor: 1},
+				}}
 				resp, err := req.RequestWith(ctx, client.SeedBrokers()[0])
 				if client.Close(); err != nil && ctx.Err() == nil {
 					t.Fatal(err)
 				}
-				if err == nil && resp.Topics[0].ErrorCode != 0 && (version < 6 || resp.Topics[0].ErrorCode != kerr.ThrottlingQuotaExceeded.Code) {
+				if err == nil && resp.Topics[0].ErrorCode != 0 &&
+					(version < 6 || resp.Topics[0].ErrorCode != kerr.ThrottlingQuotaExceeded.Code) {
 					t.Fatalf("version %d: %+v", version, resp)
 				}
 				time.Sleep(400 * time.Millisecond)

@@ -15,7 +15,9 @@ import (
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
 
-func recoverQuorum(t *testing.T, c *brokerdtest.Cluster, voters []bootstrap.Voter, r bootstrap.Recovery) (bootstrap.Recovered, error) {
+func recoverQuorum(
+	t *testing.T, c *brokerdtest.Cluster, voters []bootstrap.Voter, r bootstrap.Recovery,
+) (bootstrap.Recovered, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -37,7 +39,8 @@ func recoverFromBrokers(t *testing.T, c *brokerdtest.Cluster, lost *fsm.Image) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r := done.Report; r.Source != "broker 1" || r.Kept.Next != lost.NextOffset() || r.Unknown.First != lost.NextOffset() || !r.Complete() {
+	if r := done.Report; r.Source != "broker 1" || r.Kept.Next != lost.NextOffset() ||
+		r.Unknown.First != lost.NextOffset() || !r.Complete() {
 		t.Fatalf("the brokers have the offsets below %d, but the report is:\n%s", lost.NextOffset(), r)
 	}
 	c.AwaitElected()
@@ -117,7 +120,8 @@ func TestTheRecoveryReportAdmitsWhatAPowerFailureMayHaveLost(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if text := done.Report.String(); !strings.Contains(text, want) || strings.Contains(text, excluded) == strings.Contains(text, admitted) {
+				text := done.Report.String()
+				if !strings.Contains(text, want) || strings.Contains(text, excluded) == strings.Contains(text, admitted) {
 					t.Fatalf("want only %q in:\n%s", want, text)
 				}
 			})

@@ -38,7 +38,8 @@ func loseQuorumInTransactions(t *testing.T, repair func(c *txnCluster, old, last
 	synctest.Test(t, func(t *testing.T) {
 		c := newTxnCluster(t, 3, nil)
 		old := quietImage(c.Cluster)
-		commits, aborts, silent := c.newProducer("commits", true), c.newProducer("aborts", false), c.newProducer("silent", true)
+		commits, aborts, silent := c.newProducer("commits",
+			true), c.newProducer("aborts", false), c.newProducer("silent", true)
 		for partition := range int32(2) {
 			commits.write(partition, "committed")
 			aborts.write(partition, "aborted")

@@ -57,9 +57,11 @@ func electWithout(t *testing.T, c *brokerdtest.Cluster, missing int32) {
 	t.Helper()
 	c.Await("only the missing broker to be awaited", func() bool {
 		resp, err := c.Controller().ListAwaiting(t.Context(), &controllerv1.ListAwaitingRequest{})
-		return err == nil && len(resp.GetPartitions()) == 1 && slices.Equal(resp.GetPartitions()[0].GetMissing(), []int32{missing})
+		return err == nil && len(resp.GetPartitions()) == 1 &&
+			slices.Equal(resp.GetPartitions()[0].GetMissing(), []int32{missing})
 	})
-	resp, err := c.Controller().ElectAwaiting(t.Context(), &controllerv1.ElectAwaitingRequest{Now: true, Partitions: []*controllerv1.TopicPartition{{Topic: "t"}}})
+	resp, err := c.Controller().ElectAwaiting(t.Context(),
+		&controllerv1.ElectAwaitingRequest{Now: true, Partitions: []*controllerv1.TopicPartition{{Topic: "t"}}})
 	if err != nil || len(resp.GetElections()) != 1 {
 		t.Fatalf("elect: %v, %v", resp, err)
 	}

@@ -21,7 +21,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
-// crashFollowers waits until no write is in flight, then crashes all nodes except the active controller and returns them.
+// crashFollowers waits until no write is in flight, then crashes all nodes except the active controller and returns
+// them.
 func crashFollowers(q *quorumtest.Cluster) []*quorumtest.Node {
 	synctest.Wait()
 	active := q.Active()
@@ -76,7 +77,8 @@ func keepWriting(t *testing.T, c *brokerdtest.Cluster) (stop func()) {
 			// The callers check the logs, so the result does not matter.
 			_, _ = tool.AlterConfigs(ctx, &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{
 				Type: int32(fsm.TopicResource("t").Type), Name: "t", Changes: []*controllerv1.ConfigChange{{
-					Key: "retention.ms", Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: new(fmt.Sprint(time.Now().UnixMilli())),
+					Key: "retention.ms", Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET,
+					Value: new(fmt.Sprint(time.Now().UnixMilli())),
 				}},
 			}}})
 			time.Sleep(50 * time.Millisecond)
@@ -128,7 +130,8 @@ func (l offsetLedger) addLog(dir string, commitIndex uint64) error {
 		result := fsm.Apply(img, fsm.Entry{Envelope: envelope, ControllerEpoch: img.EpochBase() + int64(e.Term)})
 		for offset := img.NextOffset(); offset < result.Image.NextOffset(); offset++ {
 			if before, used := l[offset]; used && before != result.Image.Digest() {
-				return fmt.Errorf("metadata offset %d is used twice, with the digests %s and %s", offset, before, result.Image.Digest())
+				return fmt.Errorf("metadata offset %d is used twice, with the digests %s and %s",
+					offset, before, result.Image.Digest())
 			}
 			l[offset] = result.Image.Digest()
 		}
@@ -230,7 +233,8 @@ func TestRollbackToUncommittedEntriesLosesNothing(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		awaitRollbackDetected(c)
 		synctest.Wait()
-		if err := ledger.addLog(leader.Dir, leader.Status().CommitIndex); err == nil || !strings.Contains(err.Error(), "used twice") {
+		err := ledger.addLog(leader.Dir, leader.Status().CommitIndex)
+		if err == nil || !strings.Contains(err.Error(), "used twice") {
 			t.Fatalf("the test needs an offset that is used twice, got %v", err)
 		}
 		if c.Brokers[0].Status().Image.Digest() != lost.Digest() {
@@ -309,14 +313,16 @@ func checkRolledBackWitnesses(t *testing.T, c *brokerdtest.Cluster, lost *fsm.Im
 			Witness: recovery.FromImage("directory", id, img),
 			Load:    func(context.Context, int64) (*fsm.Image, error) { return img, nil },
 		}
-		done, err := recoverQuorum(t, c, c.Quorum.Voters(), bootstrap.Recovery{Copies: []bootstrap.Copy{witness}, DryRun: true})
+		done, err := recoverQuorum(t, c, c.Quorum.Voters(),
+			bootstrap.Recovery{Copies: []bootstrap.Copy{witness}, DryRun: true})
 		if r := done.Report; err != nil || r.Source != "broker 1" || r.Unknown.First != lost.NextOffset() || r.Complete() {
 			t.Fatalf("witness with broker id %d: %v, report:\n%s", id, err, r)
 		}
 	}
 }
 
-// Only a leader reports a rollback. Without one, the survivor's disk has the highest offset, and looks like the best copy.
+// Only a leader reports a rollback.
+// Without one, the survivor's disk has the highest offset, and looks like the best copy.
 func TestRecoveryDetectsARollbackWithoutALeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -77,7 +77,8 @@ func (c *txnCluster) remotePartition() int32 {
 
 func (c *txnCluster) dial(address string) *wire.Conn {
 	c.t.Helper()
-	conn, err := wire.Dial(c.t.Context(), address, wire.Options{Dial: c.Quorum.Net.Host("client").Dial, Timeout: time.Minute})
+	conn, err := wire.Dial(c.t.Context(), address,
+		wire.Options{Dial: c.Quorum.Net.Host("client").Dial, Timeout: time.Minute})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -91,7 +92,9 @@ func (c *txnCluster) ends(partition int32) (stable, high int64) {
 	if leader == nil || leader.Broker == nil {
 		return -1, -1
 	}
-	req := &kmsg.FetchRequest{Version: 4, ReplicaID: -1, Topics: []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{Partition: partition}}}}}
+	req := &kmsg.FetchRequest{Version: 4, ReplicaID: -1, Topics: []kmsg.FetchRequestTopic{
+		{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{Partition: partition}}},
+	}}
 	p := askBroker[*kmsg.FetchResponse](c.t, c.Cluster, leader, req).Topics[0].Partitions[0]
 	return p.LastStableOffset, p.HighWatermark
 }
@@ -143,12 +146,15 @@ func (c *txnCluster) newProducer(id string, tv2 bool) *txnProducer {
 	c.t.Helper()
 	p := &txnProducer{c: c, id: id, tv2: tv2, sequences: map[int32]int32{}}
 	c.Await("a producer epoch", func() bool {
-		found := askBroker[*kmsg.FindCoordinatorResponse](c.t, c.Cluster, c.Running()[0], &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: id})
+		found := askBroker[*kmsg.FindCoordinatorResponse](c.t, c.Cluster, c.Running()[0],
+			&kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: id})
 		if found.ErrorCode != 0 {
 			return false
 		}
 		p.reconnect()
-		resp := p.ask(&kmsg.InitProducerIDRequest{Version: 5, TransactionalID: &id, TransactionTimeoutMillis: 50_000, ProducerID: -1, ProducerEpoch: -1}).(*kmsg.InitProducerIDResponse)
+		resp := p.ask(&kmsg.InitProducerIDRequest{
+			Version: 5, TransactionalID: &id, TransactionTimeoutMillis: 50_000, ProducerID: -1, ProducerEpoch: -1,
+		}).(*kmsg.InitProducerIDResponse)
 		p.producerID, p.epoch = resp.ProducerID, resp.ProducerEpoch
 		return resp.ErrorCode == 0
 	})
@@ -177,16 +183,21 @@ func (p *txnProducer) version(tv2 int16) int16 {
 // produceRequest returns the next batch for a partition of t.
 func (p *txnProducer) produceRequest(partition int32, value string) *kmsg.ProduceRequest {
 	p.c.t.Helper()
-	batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli(), Value: []byte(value)}}, recordbatch.BuildOptions{
-		Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: p.producerID, Epoch: p.epoch, BaseSequence: p.sequences[partition]},
+	batch, err := recordbatch.Build([]recordbatch.Record{
+		{TimestampMs: time.Now().UnixMilli(), Value: []byte(value)},
+	}, recordbatch.BuildOptions{
+		Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{
+			ID: p.producerID, Epoch: p.epoch, BaseSequence: p.sequences[partition],
+		},
 	})
 	if err != nil {
 		p.c.t.Fatal(err)
 	}
 	p.sequences[partition]++
-	return &kmsg.ProduceRequest{Version: p.version(12), TransactionID: &p.id, Acks: -1, TimeoutMillis: 30_000, Topics: []kmsg.ProduceRequestTopic{
-		{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}}},
-	}}
+	return &kmsg.ProduceRequest{Version: p.version(12), TransactionID: &p.id,
+		Acks: -1, TimeoutMillis: 30_000, Topics: []kmsg.ProduceRequestTopic{
+			{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}}},
+		}}
 }
 
 // send sends a Produce request to the partition's leader, and returns its error.
@@ -206,7 +217,8 @@ func (p *txnProducer) add(partition int32) {
 		Version: 3, TransactionalID: p.id, ProducerID: p.producerID, ProducerEpoch: p.epoch,
 		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{partition}}},
 	})
-	wantError(p.c.t, "AddPartitionsToTxn", kerr.ErrorForCode(resp.(*kmsg.AddPartitionsToTxnResponse).Topics[0].Partitions[0].ErrorCode), nil)
+	wantError(p.c.t, "AddPartitionsToTxn",
+		kerr.ErrorForCode(resp.(*kmsg.AddPartitionsToTxnResponse).Topics[0].Partitions[0].ErrorCode), nil)
 }
 
 // write appends one value to a partition, as part of the transaction.
@@ -217,7 +229,9 @@ func (p *txnProducer) write(partition int32, value string) {
 }
 
 func (p *txnProducer) endRequest(commit bool) *kmsg.EndTxnRequest {
-	return &kmsg.EndTxnRequest{Version: p.version(5), TransactionalID: p.id, ProducerID: p.producerID, ProducerEpoch: p.epoch, Commit: commit}
+	return &kmsg.EndTxnRequest{
+		Version: p.version(5), TransactionalID: p.id, ProducerID: p.producerID, ProducerEpoch: p.epoch, Commit: commit,
+	}
 }
 
 // end sends EndTxn, and returns its error.

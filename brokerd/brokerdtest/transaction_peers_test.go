@@ -64,13 +64,18 @@ func TestATransactionWithManyPartitions(t *testing.T) {
 		p := c.newProducer("p", false)
 		leader := c.Leader("t", c.remotePartition())
 		create := kmsg.CreateTopicsRequestTopic{Topic: "wide", NumPartitions: -1, ReplicationFactor: -1}
-		add := &kmsg.AddPartitionsToTxnRequest{Version: 3, TransactionalID: p.id, ProducerID: p.producerID, Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "wide"}}}
+		add := &kmsg.AddPartitionsToTxnRequest{
+			Version: 3, TransactionalID: p.id, ProducerID: p.producerID,
+			Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "wide"}},
+		}
 		req := p.produceRequest(0, "v")
 		batch := req.Topics[0].Partitions[0].Records
 		req.Topics[0] = kmsg.ProduceRequestTopic{Topic: "wide"}
 		for i := int32(209); i >= 0; i-- {
-			create.ReplicaAssignment = append(create.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: i, Replicas: []int32{leader.ID}})
-			req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: i, Records: batch})
+			create.ReplicaAssignment = append(create.ReplicaAssignment,
+				kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: i, Replicas: []int32{leader.ID}})
+			req.Topics[0].Partitions = append(req.Topics[0].Partitions,
+				kmsg.ProduceRequestTopicPartition{Partition: i, Records: batch})
 			if i > 10 || i%2 == 0 {
 				add.Topics[0].Partitions = append(add.Topics[0].Partitions, i)
 			}
@@ -103,7 +108,9 @@ func TestBrokersLogInToEndTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTxnCluster(t, 2, func(cfg *brokerd.Config) {
 			addInternalListener(cfg)
-			cfg.Listeners[1].Security.SASL = sasl.NewServer(sasl.Config{Mechanisms: []string{sasl.Plain}, Passwords: map[string]fsm.Secret{"broker": "pencil"}}, cfg.Logger)
+			cfg.Listeners[1].Security.SASL = sasl.NewServer(sasl.Config{
+				Mechanisms: []string{sasl.Plain}, Passwords: map[string]fsm.Secret{"broker": "pencil"},
+			}, cfg.Logger)
 			cfg.InterBroker, cfg.InterBrokerSASL = "INTERNAL", plain.Auth{User: "broker", Pass: "pencil"}.AsMechanism()
 			cfg.Access = access.Settings{Enabled: true, SuperUsers: []string{"User:broker", "User:ANONYMOUS"}}
 		})
@@ -116,8 +123,8 @@ func TestBrokersLogInToEndTransactions(t *testing.T) {
 	})
 }
 
-// The snapshot lacks a topic of the transaction. The operator can still restore a newer one, so the marker must not count
-// as unnecessary (I22).
+// The snapshot lacks a topic of the transaction. The operator can still restore a newer one, so the marker must not
+// count as unnecessary (I22).
 func TestAMarkerWaitsForTheConfirmationOfARestore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -136,7 +143,9 @@ func TestAMarkerWaitsForTheConfirmationOfARestore(t *testing.T) {
 		p.reconnect()
 		wantError(t, "EndTxn", p.end(true), nil)
 		state := func() string {
-			return p.ask(&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.id}}).(*kmsg.DescribeTransactionsResponse).TransactionStates[0].State
+			return p.ask(&kmsg.DescribeTransactionsRequest{
+				TransactionalIDs: []string{p.id},
+			}).(*kmsg.DescribeTransactionsResponse).TransactionStates[0].State
 		}
 		if time.Sleep(10 * time.Second); state() != "PrepareCommit" {
 			t.Fatalf("before the confirmation, the transaction is %s", state())

@@ -18,7 +18,8 @@ func (c *txnCluster) moveCoordinator() {
 	to := c.Broker(3 - from.ID)
 	askBroker[*kmsg.AlterPartitionAssignmentsResponse](c.t, c.Cluster, to, &kmsg.AlterPartitionAssignmentsRequest{
 		TimeoutMillis: 30_000, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{
-			Topic: fsm.TransactionsTopic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{to.ID, from.ID}}},
+			Topic:      fsm.TransactionsTopic,
+			Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{to.ID, from.ID}}},
 		}},
 	})
 	c.Await("the coordinator to move", func() bool {

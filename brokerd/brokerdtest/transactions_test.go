@@ -41,7 +41,8 @@ func TestAClientCopiesATopicExactlyOnce(t *testing.T) {
 			versions = kversion.V3_7_0()
 		}
 		session, err := kgo.NewGroupTransactSession(append(c.Client().Opts(),
-			kgo.MaxVersions(versions), kgo.TransactionalID("copier"), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("in"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
+			kgo.MaxVersions(versions), kgo.TransactionalID("copier"), kgo.ConsumerGroup("g"),
+			kgo.ConsumeTopics("in"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
 		)...)
 		if err != nil {
 			t.Fatal(err)
@@ -90,7 +91,8 @@ func TestATransactionWaitsForNoTimer(t *testing.T) {
 	bothProtocols(t, func(t *testing.T, tv2 bool) {
 		c := newTxnCluster(t, 3, nil)
 		c.newProducer("first", tv2)
-		if s := topicconfig.Of(c.Image(), nil, fsm.TransactionsTopic); s.MinInSyncReplicas != 2 || s.FlushMessages != 1 || !s.Compact {
+		s := topicconfig.Of(c.Image(), nil, fsm.TransactionsTopic)
+		if s.MinInSyncReplicas != 2 || s.FlushMessages != 1 || !s.Compact {
 			t.Errorf("%s has the settings %+v", fsm.TransactionsTopic, s)
 		}
 		time.Sleep(time.Second) // the followers have found the new topic
@@ -297,15 +299,19 @@ func TestOnlyBrokersSendMarkersAndVerifications(t *testing.T) {
 		p := c.newProducer("p", false)
 		partition := c.remotePartition()
 		p.write(partition, "aborted")
-		verify := &kmsg.AddPartitionsToTxnRequest{Version: 4, Transactions: []kmsg.AddPartitionsToTxnRequestTransaction{{TransactionalID: "p"}}}
-		wantError(t, "verification", kerr.ErrorForCode(p.ask(verify).(*kmsg.AddPartitionsToTxnResponse).ErrorCode), kerr.ClusterAuthorizationFailed)
+		verify := &kmsg.AddPartitionsToTxnRequest{
+			Version: 4, Transactions: []kmsg.AddPartitionsToTxnRequestTransaction{{TransactionalID: "p"}},
+		}
+		wantError(t, "verification", kerr.ErrorForCode(p.ask(verify).(*kmsg.AddPartitionsToTxnResponse).ErrorCode),
+			kerr.ClusterAuthorizationFailed)
 
 		abort := &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{
 			ProducerID: p.producerID, ProducerEpoch: p.epoch, CoordinatorEpoch: 1000,
 			Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{partition}}},
 		}}}
 		send := func() error {
-			return kerr.ErrorForCode(askBroker[*kmsg.WriteTxnMarkersResponse](t, c.Cluster, c.Leader("t", partition), abort).Markers[0].Topics[0].Partitions[0].ErrorCode)
+			return kerr.ErrorForCode(askBroker[*kmsg.WriteTxnMarkersResponse](t, c.Cluster,
+				c.Leader("t", partition), abort).Markers[0].Topics[0].Partitions[0].ErrorCode)
 		}
 		const prepareOffsetTag = 20003
 		abort.Markers[0].UnknownTags.Set(prepareOffsetTag, make([]byte, 8))

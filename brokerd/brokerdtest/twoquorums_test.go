@@ -43,7 +43,8 @@ func TestWorkingMajoritySurvivesAWrongRecovery(t *testing.T) {
 			q.Await(n.Name+" to name both quorums", func() bool {
 				time.Sleep(time.Second)
 				s, err = tool.QuorumStatus(t.Context(), n.Addr)
-				return err == nil && strings.Contains(s.GetSecondQuorum(), original.String()) && strings.Contains(s.GetSecondQuorum(), recovered.String())
+				return err == nil && strings.Contains(s.GetSecondQuorum(), original.String()) &&
+					strings.Contains(s.GetSecondQuorum(), recovered.String())
 			})
 			sameVoters := slices.EqualFunc(s.GetVoters(), before.GetVoters(), func(a, b *quorumv1.Voter) bool { return proto.Equal(a, b) })
 			if !s.GetReady() || !sameVoters || !proto.Equal(s.GetLineage(), original.Proto()) {
@@ -84,9 +85,11 @@ func eachCrossing(do func(a, b string)) {
 func recoverSmallSide(t *testing.T, c *brokerdtest.Cluster) fsm.LineageID {
 	t.Helper()
 	eachCrossing(c.Quorum.Net.Partition)
-	r := bootstrap.Recovery{Lost: []int32{102, 103}, AskBroker: func(ctx context.Context, clusterID string, b *fsm.Broker) (int32, error) {
-		return bootstrap.ControllerSeenBy(ctx, c.Client(kgo.SeedBrokers(b.Listeners[0].Address())).SeedBrokers()[0], clusterID)
-	}}
+	r := bootstrap.Recovery{Lost: []int32{102, 103},
+		AskBroker: func(ctx context.Context, clusterID string, b *fsm.Broker) (int32, error) {
+			return bootstrap.ControllerSeenBy(ctx,
+				c.Client(kgo.SeedBrokers(b.Listeners[0].Address())).SeedBrokers()[0], clusterID)
+		}}
 	_, err := recoverQuorum(t, c, c.Quorum.Voters()[:1], r)
 	wantRefusal(t, err, "broker 1 reports")
 

@@ -44,7 +44,8 @@ func (b *memberBudget) Allows(o state.Owner, bytes int) bool {
 	if int64(bytes)+reserve <= min(b.limit-used, b.limit/2-usedByHost) {
 		return true
 	}
-	b.log.Warn("group request rejected: members use too much memory", "group", fmt.Sprintf("%.200s", o.Group), "address", o.Host,
+	b.log.Warn("group request rejected: members use too much memory",
+		"group", fmt.Sprintf("%.200s", o.Group), "address", o.Host,
 		"requested", bytes, "used_by_group", usedByGroup, "used_by_address", usedByHost, "used", used, "limit", b.limit)
 	return false
 }

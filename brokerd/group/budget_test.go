@@ -20,7 +20,8 @@ import (
 // sizedJoin returns a JoinGroup with this many bytes of metadata and timeouts of 30 minutes.
 func sizedJoin(group string, bytes int) *kmsg.JoinGroupRequest {
 	return &kmsg.JoinGroupRequest{
-		Version: 1, Group: group, SessionTimeoutMillis: 1_800_000, RebalanceTimeoutMillis: 1_800_000, ProtocolType: "consumer",
+		Version: 1, Group: group, SessionTimeoutMillis: 1_800_000,
+		RebalanceTimeoutMillis: 1_800_000, ProtocolType: "consumer",
 		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: make([]byte, bytes)}},
 	}
 }

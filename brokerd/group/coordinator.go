@@ -67,7 +67,8 @@ func New(cfg Config) *Coordinator {
 		log: loglimit.New(cfg.Logger, loglimit.DefaultInterval),
 	}
 	c := &Coordinator{
-		budget: budget, commitTimeout: cfg.CommitTimeout, consumersDisabled: cfg.Limits.Consumer.Disabled, jobs: make(chan struct{}, jobsMax),
+		budget: budget, commitTimeout: cfg.CommitTimeout,
+		consumersDisabled: cfg.Limits.Consumer.Disabled, jobs: make(chan struct{}, jobsMax),
 	}
 	cfg.Limits.Consumer.Count = c.consumers.add
 	cfg.Limits.Consumer.Timeouts = func(img *fsm.Image, group string) consumer.Timeouts {
@@ -91,10 +92,12 @@ func New(cfg Config) *Coordinator {
 func (c *Coordinator) logWait(w state.Wait) {
 	group, left := fmt.Sprintf("%.200s", w.Group), w.Left.Round(time.Second)
 	if w.Member == "" {
-		c.budget.log.Warn("a rebalance waits for group.initial.rebalance.delay.ms", "group", group, "ends_in", left, "fix", "lower that key, and restart the brokers")
+		c.budget.log.Warn("a rebalance waits for group.initial.rebalance.delay.ms",
+			"group", group, "ends_in", left, "fix", "lower that key, and restart the brokers")
 		return
 	}
-	c.budget.log.Warn("a rebalance waits for a member to join again", "group", group, "member", fmt.Sprintf("%.200s", w.Member),
+	c.budget.log.Warn("a rebalance waits for a member to join again",
+		"group", group, "member", fmt.Sprintf("%.200s", w.Member),
 		"instance", fmt.Sprintf("%.200s", w.Instance), "host", w.Host, "ends_within", left,
 		"fix", "restart that consumer if it hangs; otherwise the group waits for its next poll, its max.poll.interval.ms or its session.timeout.ms")
 }
@@ -133,7 +136,8 @@ func (c *Coordinator) Handle(ctx context.Context, group string, call machine.Cal
 	defer cancel()
 	resp := s.Submit(limited, call)
 	if limited.Err() != nil && ctx.Err() == nil {
-		c.budget.log.Warn("group request reached offsets.commit.timeout.ms", "group", fmt.Sprintf("%.200s", group), "limit", c.commitTimeout,
+		c.budget.log.Warn("group request reached offsets.commit.timeout.ms",
+			"group", fmt.Sprintf("%.200s", group), "limit", c.commitTimeout,
 			"fix", "check the disks and the replication of __consumer_offsets, or raise that key")
 	}
 	return resp
@@ -177,7 +181,8 @@ func (c *Coordinator) List(ctx context.Context, req *kmsg.ListGroupsRequest) *km
 		}
 		some := s.Submit(ctx, machine.Call{Request: req}).(*kmsg.ListGroupsResponse)
 		all.Groups = append(all.Groups, some.Groups...)
-		if some.ErrorCode != 0 && some.ErrorCode != kerr.NotCoordinator.Code { // a partition that just moved is listed by its new leader
+		// A partition that just moved is listed by its new leader.
+		if some.ErrorCode != 0 && some.ErrorCode != kerr.NotCoordinator.Code {
 			all.ErrorCode = some.ErrorCode
 		}
 	}

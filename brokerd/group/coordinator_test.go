@@ -48,7 +48,9 @@ func commit(t *testing.T, c *Coordinator, group string, offset int64) *kerr.Erro
 func committed(t *testing.T, c *Coordinator, group string) (int64, *kerr.Error) {
 	t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Version, req.Groups = 8, []kmsg.OffsetFetchRequestGroup{{Group: group, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "foo", Partitions: []int32{0}}}}}
+	req.Version, req.Groups = 8, []kmsg.OffsetFetchRequestGroup{
+		{Group: group, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "foo", Partitions: []int32{0}}}},
+	}
 	g := c.Handle(t.Context(), group, machine.Call{Request: req}).(*kmsg.OffsetFetchResponse).Groups[0]
 	if g.ErrorCode != 0 {
 		return -1, refusal(g.ErrorCode)
@@ -62,12 +64,15 @@ func TestAnOffsetWithItsOwnRetentionBelongsToOneTopic(t *testing.T) {
 		deleted, recreated := [16]byte{1}, [16]byte{2}
 		c.Handle(t.Context(), "g", machine.Call{Request: &kmsg.OffsetCommitRequest{
 			Version: 2, Group: "g", Generation: -1, RetentionTimeMillis: 60_000,
-			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "foo", TopicID: deleted, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 77}}}},
+			Topics: []kmsg.OffsetCommitRequestTopic{
+				{Topic: "foo", TopicID: deleted, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 77}}},
+			},
 		}})
 		for id, want := range map[[16]byte]int64{deleted: 77, recreated: -1} {
-			resp := c.Handle(t.Context(), "g", machine.Call{Request: &kmsg.OffsetFetchRequest{Version: 8, Groups: []kmsg.OffsetFetchRequestGroup{
-				{Group: "g", Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "foo", TopicID: id, Partitions: []int32{0}}}},
-			}}}).(*kmsg.OffsetFetchResponse)
+			resp := c.Handle(t.Context(),
+				"g", machine.Call{Request: &kmsg.OffsetFetchRequest{Version: 8, Groups: []kmsg.OffsetFetchRequestGroup{
+					{Group: "g", Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "foo", TopicID: id, Partitions: []int32{0}}}},
+				}}}).(*kmsg.OffsetFetchResponse)
 			if got := resp.Groups[0].Topics[0].Partitions[0].Offset; got != want {
 				t.Errorf("topic %x is at %d, want %d", id, got, want)
 			}
@@ -101,7 +106,8 @@ func TestACommitIsVisibleOnlyBelowTheHighWatermark(t *testing.T) {
 		wantOffset(t, c, "g", 5)
 		beat := kmsg.NewPtrHeartbeatRequest()
 		beat.Group = "g"
-		if resp := c.Handle(t.Context(), "g", machine.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != kerr.UnknownMemberID.Code {
+		resp := c.Handle(t.Context(), "g", machine.Call{Request: beat}).(*kmsg.HeartbeatResponse)
+		if resp.ErrorCode != kerr.UnknownMemberID.Code {
 			t.Errorf("a heartbeat is answered %+v", resp)
 		}
 		l.change(func() { l.held = false })
@@ -292,11 +298,13 @@ func beOneOfMany(t *testing.T, c *Coordinator, client string) {
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Version, sync.Group, sync.MemberID, sync.Generation = 5, "many", join.MemberID, joined.Generation
 	for _, m := range joined.Members {
-		sync.GroupAssignment = append(sync.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: m.MemberID, MemberAssignment: []byte(m.MemberID)})
+		sync.GroupAssignment = append(sync.GroupAssignment,
+			kmsg.SyncGroupRequestGroupAssignment{MemberID: m.MemberID, MemberAssignment: []byte(m.MemberID)})
 	}
 	synced := c.Handle(t.Context(), "many", machine.Call{Request: sync}).(*kmsg.SyncGroupResponse)
 	if joined.ErrorCode != 0 || synced.ErrorCode != 0 || string(synced.MemberAssignment) != join.MemberID {
-		t.Errorf("%s joined with %v and was given %q, %v", join.MemberID, refusal(joined.ErrorCode), synced.MemberAssignment, refusal(synced.ErrorCode))
+		t.Errorf("%s joined with %v and was given %q, %v",
+			join.MemberID, refusal(joined.ErrorCode), synced.MemberAssignment, refusal(synced.ErrorCode))
 	}
 	time.Sleep(10 * time.Second)
 	beat := kmsg.NewPtrHeartbeatRequest()

@@ -21,13 +21,16 @@ var onlyPartition = fsm.PartitionID{Topic: fsm.UUID{1}}
 func commitInTransaction(t *testing.T, c *Coordinator, producer, offset int64) *kerr.Error {
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.Version, req.Group, req.ProducerID = 5, "g", producer
-	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "foo", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}}}
+	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{
+		{Topic: "foo", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}},
+	}
 	resp := c.Handle(t.Context(), "g", machine.Call{Request: &state.TxnCommit{TxnOffsetCommitRequest: req}})
 	return refusal(resp.(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
 }
 
 func commitMarker(t *testing.T, c *Coordinator, producer int64, leaderEpoch int32) *kerr.Error {
-	return c.WriteMarker(t.Context(), onlyPartition, recordbatch.Marker{ProducerID: producer, Commit: true}, replica.MarkerOptions{LeaderEpoch: leaderEpoch})
+	return c.WriteMarker(t.Context(), onlyPartition, recordbatch.Marker{ProducerID: producer, Commit: true},
+		replica.MarkerOptions{LeaderEpoch: leaderEpoch})
 }
 
 func mustSucceed(t *testing.T, refusal *kerr.Error) {
@@ -107,7 +110,8 @@ func TestPendingOffsetsAreBounded(t *testing.T) {
 		producer := int64(1)
 		for ; producer < 100 && commitInTransaction(t, c, producer, 5) == nil; producer++ {
 		}
-		if err, used := commitInTransaction(t, c, producer, 5), c.Stats().MemberBytes; err != kerr.CoordinatorNotAvailable || used > 32<<10 {
+		if err, used := commitInTransaction(t, c, producer,
+			5), c.Stats().MemberBytes; err != kerr.CoordinatorNotAvailable || used > 32<<10 {
 			t.Errorf("producer %d got %v with %d bytes in use", producer, err, used)
 		}
 		mustSucceed(t, commitMarker(t, c, 1, 1))

@@ -22,8 +22,8 @@ import (
 // Produce, key 0, versions 3 to 13: appends one record batch to each listed partition.
 //
 // Errors are per partition. With acks=0 there is no response, so an error closes the connection, which makes the client
-// refresh its metadata. The first batch of a transaction in a partition waits until the coordinator has verified it; see
-// [Server.appendTransactional].
+// refresh its metadata. The first batch of a transaction in a partition waits until the coordinator has verified it;
+// see [Server.appendTransactional].
 //
 // By version:
 //
@@ -205,7 +205,8 @@ func (p *produced) check(find finder, version int16) (code int16, message string
 		return code, ""
 	}
 	p.id, p.topic = id, find.name(id.Topic)
-	if fsm.IsInternalTopic(p.topic) && (find.call.header.ClientID != adminClientID || p.topic != fsm.OffsetsTopic || p.header.IsTransactional()) {
+	if fsm.IsInternalTopic(p.topic) &&
+		(find.call.header.ClientID != adminClientID || p.topic != fsm.OffsetsTopic || p.header.IsTransactional()) {
 		return kerr.InvalidTopicException.Code, "clients may not write to internal topics"
 	}
 	return p.checkRecords(version)
@@ -220,7 +221,8 @@ func (s *Server) appendOne(req *kmsg.ProduceRequest, p *produced) error {
 		return err
 	}
 	p.appended = &appended
-	s.countTraffic(p.id.Topic, Traffic{BytesIn: int64(len(p.records)), MessagesIn: appended.LastOffset - appended.BaseOffset + 1})
+	s.countTraffic(p.id.Topic,
+		Traffic{BytesIn: int64(len(p.records)), MessagesIn: appended.LastOffset - appended.BaseOffset + 1})
 	p.out.BaseOffset = appended.BaseOffset
 	p.out.LogAppendTime = appended.LogAppendTimeMs
 	p.out.LogStartOffset = appended.LogStartOffset
@@ -258,14 +260,15 @@ func (p *produced) checkRecords(version int16) (code int16, message string) {
 	case h.IsTransactional() && (h.ProducerID < 0 || h.ProducerEpoch < 0 || h.BaseSequence < 0):
 		return kerr.InvalidRecord.Code, "a transactional batch needs a producer id, a producer epoch and a sequence number"
 	case h.Codec() == recordbatch.CodecZstd && version < zstdProduceVersion:
-		return kerr.UnsupportedCompressionType.Code, fmt.Sprintf("zstd requires Produce version %d or later", zstdProduceVersion)
+		return kerr.UnsupportedCompressionType.Code, fmt.Sprintf("zstd requires Produce version %d or later",
+			zstdProduceVersion)
 	default:
 		return 0, ""
 	}
 }
 
-// roleWaitMax is how long a request waits for the metadata that makes this broker the leader. It is the shortest backoff
-// of the common clients, so a wait that succeeds is never worse than an error.
+// roleWaitMax is how long a request waits for the metadata that makes this broker the leader. It is the shortest
+// backoff of the common clients, so a wait that succeeds is never worse than an error.
 const roleWaitMax = 100 * time.Millisecond
 
 // produceWaitMax bounds TimeoutMillis, so that a client cannot keep a request open for weeks.
@@ -342,7 +345,8 @@ var errProduceUnanswered = errors.New("a Produce request with acks=0 failed")
 func firstFailure(partitions []*produced) error {
 	for _, p := range partitions {
 		if code := p.out.ErrorCode; code != 0 {
-			return fmt.Errorf("%w: %s-%d: %w", errProduceUnanswered, cmp.Or(p.topic, p.topicID.String()), p.out.Partition, kerr.ErrorForCode(code))
+			return fmt.Errorf("%w: %s-%d: %w",
+				errProduceUnanswered, cmp.Or(p.topic, p.topicID.String()), p.out.Partition, kerr.ErrorForCode(code))
 		}
 	}
 	return nil

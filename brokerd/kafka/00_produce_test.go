@@ -68,7 +68,8 @@ func TestProduceRefuses(t *testing.T) {
 	corrupt[len(corrupt)-1] ^= 1
 	magic1 := batchOf(t, recordbatch.BuildOptions{}, "a")
 	magic1[16] = 1
-	transactional := batchOf(t, recordbatch.BuildOptions{Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: 1}}, "a")
+	transactional := batchOf(t,
+		recordbatch.BuildOptions{Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: 1}}, "a")
 	zstd := batchOf(t, recordbatch.BuildOptions{Codec: recordbatch.CodecZstd}, "a")
 	tests := map[string]struct {
 		req     *kmsg.ProduceRequest
@@ -124,10 +125,12 @@ func TestRefusedRecordsAreNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	ts := newTestServer(t, nil)
-	_, ts.replicas.appendErr = recordbatch.CheckRecords(batch, h, recordbatch.Rules{KeysRequired: true, MaxAfterMs: math.MaxInt64, MaxBeforeMs: math.MaxInt64})
+	_, ts.replicas.appendErr = recordbatch.CheckRecords(batch, h,
+		recordbatch.Rules{KeysRequired: true, MaxAfterMs: math.MaxInt64, MaxBeforeMs: math.MaxInt64})
 	eachVersion(t, versions(8, 9), func(t *testing.T, version int16) {
 		got := ask[*kmsg.ProduceResponse](t, ts, produceTo("foo", 0, 1, batch), version).Topics[0].Partitions[0]
-		if len(got.ErrorRecords) != 2 || got.ErrorRecords[1].RelativeOffset != 1 || got.ErrorRecords[1].ErrorMessage == nil || got.ErrorCode != kerr.InvalidRecord.Code {
+		if len(got.ErrorRecords) != 2 || got.ErrorRecords[1].RelativeOffset != 1 ||
+			got.ErrorRecords[1].ErrorMessage == nil || got.ErrorCode != kerr.InvalidRecord.Code {
 			t.Errorf("%+v", got)
 		}
 	})
@@ -142,7 +145,8 @@ func TestProduceFailsPerPartition(t *testing.T) {
 	req.Topics = append(req.Topics, produceTo("nope", 0, 1, nil).Topics...)
 	resp := ask[*kmsg.ProduceResponse](t, ts, req, 9)
 	first, second, third := resp.Topics[0].Partitions[0], resp.Topics[0].Partitions[1], resp.Topics[1].Partitions[0]
-	if first.Partition != 1 || first.ErrorCode != 2 || second.Partition != 0 || second.ErrorCode != 0 || third.ErrorCode != 3 {
+	if first.Partition != 1 || first.ErrorCode != 2 ||
+		second.Partition != 0 || second.ErrorCode != 0 || third.ErrorCode != 3 {
 		t.Fatalf("%+v", resp.Topics)
 	}
 }
@@ -283,7 +287,8 @@ func TestProducersDoNotShareBytes(t *testing.T) {
 				req := produceTo("foo", int32(i%2), 1, batchOf(t, recordbatch.BuildOptions{}, strings.Repeat(fmt.Sprint(i), size)))
 				req.SetVersion(9)
 				resp, err := c.Request(context.Background(), req)
-				if err != nil || resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 { // an overwritten batch would fail its checksum
+				// An overwritten batch would fail its checksum.
+				if err != nil || resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 {
 					t.Errorf("%+v, %v", resp, err)
 					return
 				}

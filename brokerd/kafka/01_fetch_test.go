@@ -57,11 +57,13 @@ func TestFetchReads(t *testing.T) {
 			t.Fatalf("%+v", p)
 		}
 		got := ts.replicas.lastFetch(t)
-		if got.ReplicaID != replica.ConsumerReplicaID || got.ReplicaEpoch != -1 || got.MaxWait != 100*time.Millisecond || got.MinBytes != 1 {
+		if got.ReplicaID != replica.ConsumerReplicaID || got.ReplicaEpoch != -1 ||
+			got.MaxWait != 100*time.Millisecond || got.MinBytes != 1 {
 			t.Fatalf("asked for %+v", got)
 		}
 		q := got.Partitions[0]
-		if q.Offset != 1 || q.MaxBytes != 1<<20 || q.CurrentLeaderEpoch != -1 || q.LastFetchedEpoch != -1 || q.ID.Topic != uuid(7) {
+		if q.Offset != 1 || q.MaxBytes != 1<<20 || q.CurrentLeaderEpoch != -1 ||
+			q.LastFetchedEpoch != -1 || q.ID.Topic != uuid(7) {
 			t.Fatalf("asked for %+v", q)
 		}
 	})
@@ -137,13 +139,15 @@ func TestFollowersSayWhichIncarnationTheyAre(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	asked := ts.replicas.lastFetch(t)
-	if p := asked.Partitions[0]; asked.ReplicaID != 2 || asked.ReplicaEpoch != 1234 || p.LastFetchedEpoch != 4 || p.CurrentLeaderEpoch != 5 || p.LogStartOffset != 30 {
+	if p := asked.Partitions[0]; asked.ReplicaID != 2 || asked.ReplicaEpoch != 1234 ||
+		p.LastFetchedEpoch != 4 || p.CurrentLeaderEpoch != 5 || p.LogStartOffset != 30 {
 		t.Fatalf("asked for %+v", asked)
 	}
 
 	old := fetchOf("foo", 7, 0, 40)
 	old.ReplicaID = 2
-	if resp := ask[*kmsg.FetchResponse](t, ts, old, 12); resp.ErrorCode != kerr.InvalidRequest.Code || resp.Topics[0].Partitions[0].ErrorCode != kerr.InvalidRequest.Code {
+	if resp := ask[*kmsg.FetchResponse](t, ts, old, 12); resp.ErrorCode != kerr.InvalidRequest.Code ||
+		resp.Topics[0].Partitions[0].ErrorCode != kerr.InvalidRequest.Code {
 		t.Fatalf("a follower without broker epoch: %+v", resp)
 	}
 	req.ReplicaState.Epoch = -1
@@ -161,8 +165,10 @@ func TestFollowersSayWhichIncarnationTheyAre(t *testing.T) {
 func TestFetchOfZstdByOldClients(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ask[*kmsg.ProduceResponse](t, ts, produceTo("foo", 0, 1, batchOf(t, recordbatch.BuildOptions{}, "a")), 9)
-	ask[*kmsg.ProduceResponse](t, ts, produceTo("foo", 0, 1, batchOf(t, recordbatch.BuildOptions{Codec: recordbatch.CodecZstd}, "b")), 9)
-	if got := ask[*kmsg.FetchResponse](t, ts, fetchOf("foo", 7, 0, 1), 4).Topics[0].Partitions[0]; got.ErrorCode != 0 || len(got.RecordBatches) == 0 {
+	ask[*kmsg.ProduceResponse](t, ts,
+		produceTo("foo", 0, 1, batchOf(t, recordbatch.BuildOptions{Codec: recordbatch.CodecZstd}, "b")), 9)
+	got := ask[*kmsg.FetchResponse](t, ts, fetchOf("foo", 7, 0, 1), 4).Topics[0].Partitions[0]
+	if got.ErrorCode != 0 || len(got.RecordBatches) == 0 {
 		t.Errorf("error %d with %d bytes", got.ErrorCode, len(got.RecordBatches))
 	}
 	ask[*kmsg.FetchResponse](t, ts, fetchOf("foo", 7, 0, 1), 10)
@@ -204,7 +210,8 @@ func TestFetchParks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := resp.(*kmsg.FetchResponse).Topics[0].Partitions[0]; len(got.RecordBatches) == 0 || time.Since(start) != 3*time.Second {
+		got := resp.(*kmsg.FetchResponse).Topics[0].Partitions[0]
+		if len(got.RecordBatches) == 0 || time.Since(start) != 3*time.Second {
 			t.Fatalf("%d bytes after %s", len(got.RecordBatches), time.Since(start))
 		}
 		start = time.Now()

@@ -27,8 +27,8 @@ import (
 //
 // With the replica id -2, any replica responds about its own log, up to its log end offset.
 //
-// A group coordinator adds private tagged fields to measure consumer lag, and needs ClusterAction instead of Describe; see
-// package lag.
+// A group coordinator adds private tagged fields to measure consumer lag, and needs ClusterAction instead of Describe;
+// see package lag.
 var listOffsetsAPI = api{
 	key:        2,
 	advertised: versions(1, 11),
@@ -94,7 +94,10 @@ func (s *Server) listOffsets(_ context.Context, c *call, req *kmsg.ListOffsetsRe
 	return resp, nil
 }
 
-func (s *Server) listOffset(find finder, req *kmsg.ListOffsetsRequest, topic string, p kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition) {
+func (s *Server) listOffset(
+	find finder, req *kmsg.ListOffsetsRequest, topic string,
+	p kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition,
+) {
 	id, code := find.byName(topic, p.Partition)
 	if code != 0 {
 		out.ErrorCode = code
@@ -145,8 +148,8 @@ func knowsTimestamp(timestamp int64, version int16) bool {
 	return timestamp >= replica.TimestampEarliest
 }
 
-// withoutTiers replaces the tiered storage timestamps with ordinary ones. For those that have no offset, the lookup only
-// verifies that this broker is the leader.
+// withoutTiers replaces the tiered storage timestamps with ordinary ones. For those that have no offset, the lookup
+// only verifies that this broker is the leader.
 func withoutTiers(timestamp int64) int64 {
 	if timestamp <= timestampEarliestLocal {
 		return replica.TimestampEarliest

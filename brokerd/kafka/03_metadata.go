@@ -84,7 +84,8 @@ func describedItems(img *fsm.Image, c *call, req *kmsg.MetadataRequest) int {
 // requests on the connection wait too.
 const metadataCreateWait = 250 * time.Millisecond
 
-// describeMetadata builds the response from the current image. It also returns the unknown topics that could be created.
+// describeMetadata builds the response from the current image.
+// It also returns the unknown topics that could be created.
 func (s *Server) describeMetadata(c *call, req *kmsg.MetadataRequest) (resp *kmsg.MetadataResponse, unknown []*controllerv1.CreatableTopic) {
 	img := s.config.Image()
 	resp = newResponse[*kmsg.MetadataResponse](req)

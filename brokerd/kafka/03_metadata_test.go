@@ -33,7 +33,9 @@ func TestMetadataNamesBrokersAndLeaders(t *testing.T) {
 		if len(resp.Brokers) != 2 || resp.Brokers[0].Host != "one.example" || resp.Brokers[1].Port != 9192 {
 			t.Fatalf("brokers %+v", resp.Brokers)
 		}
-		if version >= 1 && (resp.ControllerID != 1 || resp.Brokers[0].Rack == nil || *resp.Brokers[0].Rack != "a" || resp.Brokers[1].Rack != nil) {
+		if version >= 1 &&
+			(resp.ControllerID != 1 || resp.Brokers[0].Rack == nil ||
+				*resp.Brokers[0].Rack != "a" || resp.Brokers[1].Rack != nil) {
 			t.Fatalf("controller %d, brokers %+v", resp.ControllerID, resp.Brokers)
 		}
 		if version >= 2 && (resp.ClusterID == nil || *resp.ClusterID != uuid(0xc1).String()) {
@@ -119,7 +121,8 @@ func TestMetadataOfAllTopics(t *testing.T) {
 }
 
 func TestMetadataOfUnknownTopics(t *testing.T) {
-	resp := ask[*kmsg.MetadataResponse](t, newTestServer(t, nil), metadataFor("nope", "bad/name", "", "nope", "__consumer_offsets"), 9)
+	resp := ask[*kmsg.MetadataResponse](t, newTestServer(t, nil),
+		metadataFor("nope", "bad/name", "", "nope", "__consumer_offsets"), 9)
 	want := []int16{3, 17, 17, 3}
 	if len(resp.Topics) != len(want) {
 		t.Fatalf("%d topics: %+v", len(resp.Topics), resp.Topics)
@@ -151,7 +154,8 @@ func TestMetadataByTopicID(t *testing.T) {
 	if len(resp.Topics) != 2 {
 		t.Fatalf("topics %+v", resp.Topics)
 	}
-	if got := resp.Topics[0]; got.ErrorCode != 0 || got.Topic == nil || *got.Topic != "foo" || got.TopicID != foo.ID() || len(got.Partitions) != 2 {
+	if got := resp.Topics[0]; got.ErrorCode != 0 || got.Topic == nil ||
+		*got.Topic != "foo" || got.TopicID != foo.ID() || len(got.Partitions) != 2 {
 		t.Errorf("known id: %+v", got)
 	}
 	if got := resp.Topics[1]; got.ErrorCode != kerr.UnknownTopicID.Code || got.Topic != nil || got.TopicID != uuid(0xee) {
@@ -163,7 +167,8 @@ func TestMetadataByTopicID(t *testing.T) {
 			t.Errorf("version %d by name: %+v", version, got)
 		}
 		named.Topics[0].TopicID = foo.ID()
-		if got := ask[*kmsg.MetadataResponse](t, ts, named, version).Topics; len(got) != 1 || got[0].ErrorCode != kerr.InvalidRequest.Code {
+		got := ask[*kmsg.MetadataResponse](t, ts, named, version).Topics
+		if len(got) != 1 || got[0].ErrorCode != kerr.InvalidRequest.Code {
 			t.Errorf("version %d by id: %+v", version, got)
 		}
 	}
@@ -172,12 +177,14 @@ func TestMetadataByTopicID(t *testing.T) {
 func TestMetadataTellsOperationsOnlyWhenAsked(t *testing.T) {
 	ts := newTestServer(t, nil)
 	req := metadataFor("foo")
-	if resp := ask[*kmsg.MetadataResponse](t, ts, req, 8); resp.AuthorizedOperations != -1<<31 || resp.Topics[0].AuthorizedOperations != -1<<31 {
+	if resp := ask[*kmsg.MetadataResponse](t, ts, req, 8); resp.AuthorizedOperations != -1<<31 ||
+		resp.Topics[0].AuthorizedOperations != -1<<31 {
 		t.Fatalf("not asked: %d, %d", resp.AuthorizedOperations, resp.Topics[0].AuthorizedOperations)
 	}
 	req.IncludeClusterAuthorizedOperations, req.IncludeTopicAuthorizedOperations = true, true
 	// These are the values that Kafka returns without an authorizer.
-	if resp := ask[*kmsg.MetadataResponse](t, ts, req, 8); resp.AuthorizedOperations != 8096 || resp.Topics[0].AuthorizedOperations != 3576 {
+	if resp := ask[*kmsg.MetadataResponse](t, ts, req, 8); resp.AuthorizedOperations != 8096 ||
+		resp.Topics[0].AuthorizedOperations != 3576 {
 		t.Fatalf("asked: %d, %d", resp.AuthorizedOperations, resp.Topics[0].AuthorizedOperations)
 	}
 }
@@ -227,7 +234,8 @@ func TestMetadataAutoCreates(t *testing.T) {
 				}
 				if tt.want > 0 {
 					req := <-created
-					if len(req.Topics) != 1 || req.Topics[0].Name != "new" || req.Topics[0].NumPartitions != -1 || req.Topics[0].ReplicationFactor != -1 {
+					if len(req.Topics) != 1 || req.Topics[0].Name != "new" ||
+						req.Topics[0].NumPartitions != -1 || req.Topics[0].ReplicationFactor != -1 {
 						t.Fatalf("asked for %v", req)
 					}
 				}

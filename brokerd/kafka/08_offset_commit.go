@@ -68,7 +68,8 @@ func (s *Server) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetComm
 			resp.Topics[i].Partitions = append(resp.Topics[i].Partitions, t.Partitions...)
 		}
 	}
-	resp.Topics = append(resp.Topics, state.Refuse(&denied, kerr.TopicAuthorizationFailed).(*kmsg.OffsetCommitResponse).Topics...)
+	resp.Topics = append(resp.Topics,
+		state.Refuse(&denied, kerr.TopicAuthorizationFailed).(*kmsg.OffsetCommitResponse).Topics...)
 	resp.Topics = append(resp.Topics, state.Refuse(&unknownID, kerr.UnknownTopicID).(*kmsg.OffsetCommitResponse).Topics...)
 	return resp, nil
 }

@@ -128,7 +128,8 @@ func (c *call) visibleOffsets(img *fsm.Image, topics []kmsg.OffsetFetchResponseG
 	visible := topics[:0]
 	for _, t := range topics {
 		id := topicID(img, t.Topic)
-		if !id.IsZero() && (t.TopicID == fsm.UUID{} || t.TopicID == id) && c.rights.Visible(authorizer.Describe, authorizer.Topic(t.Topic)) {
+		if !id.IsZero() && (t.TopicID == fsm.UUID{} || t.TopicID == id) &&
+			c.rights.Visible(authorizer.Describe, authorizer.Topic(t.Topic)) {
 			t.TopicID = id
 			visible = append(visible, t)
 		}

@@ -97,7 +97,8 @@ func (s *Server) coordinator(img *fsm.Image, c *call, name, key string) kmsg.Fin
 	}
 	id := fsm.PartitionID{Topic: topic.ID(), Partition: group.PartitionOf(key, topic.NumPartitions())}
 	if s.config.Replicas.Isolated(id) {
-		return noCoordinator(key, kerr.CoordinatorNotAvailable, "this broker has lost contact with the cluster; ask another one")
+		return noCoordinator(key, kerr.CoordinatorNotAvailable,
+			"this broker has lost contact with the cluster; ask another one")
 	}
 	p, _ := topic.Partition(id.Partition)
 	for b, l := range offeredBrokers(img, c.listener) {
@@ -106,7 +107,9 @@ func (s *Server) coordinator(img *fsm.Image, c *call, name, key string) kmsg.Fin
 		}
 	}
 	if b, ok := img.Broker(p.Leader); ok && !b.Fenced {
-		return noCoordinator(key, kerr.CoordinatorNotAvailable, fmt.Sprintf("the coordinator, broker %d, has no listener %s", b.ID, c.listener))
+		return noCoordinator(key, kerr.CoordinatorNotAvailable,
+			fmt.Sprintf("the coordinator, broker %d, has no listener %s", b.ID, c.listener))
 	}
-	return noCoordinator(key, kerr.CoordinatorNotAvailable, fmt.Sprintf("partition %d of %s has no leader", id.Partition, name))
+	return noCoordinator(key, kerr.CoordinatorNotAvailable,
+		fmt.Sprintf("partition %d of %s has no leader", id.Partition, name))
 }

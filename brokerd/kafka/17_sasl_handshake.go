@@ -32,7 +32,8 @@ func (s *Server) saslHandshake(_ context.Context, c *call, req *kmsg.SASLHandsha
 	mayRenew := req.Version > 0 && !session.ends.IsZero() && time.Since(session.renewed) >= reauthenticationInterval
 	if !c.conn.usesSASL() || open && !mayRenew || session.failure != nil {
 		if resp.ErrorCode = kerr.IllegalSaslState.Code; open && time.Since(session.renewed) < reauthenticationInterval {
-			c.conn.refuse("a client has logged in again within a second", "principal", c.conn.principal, "connections.max.reauth.ms", c.conn.security.SessionMax[req.Mechanism].Milliseconds(),
+			c.conn.refuse("a client has logged in again within a second", "principal", c.conn.principal,
+				"connections.max.reauth.ms", c.conn.security.SessionMax[req.Mechanism].Milliseconds(),
 				"fix", "raise connections.max.reauth.ms, which is in milliseconds, and the lifetime of the client's token")
 		}
 		return resp, nil

@@ -38,7 +38,8 @@ func (s *Server) apiVersions(_ context.Context, c *call, req *kmsg.ApiVersionsRe
 	switch {
 	case c.conn.sasl.failure != nil:
 		resp.ErrorCode = kerr.IllegalSaslState.Code
-	case req.Version >= 3 && !(softwareName.MatchString(req.ClientSoftwareName) && softwareName.MatchString(req.ClientSoftwareVersion)),
+	case req.Version >= 3 &&
+		!(softwareName.MatchString(req.ClientSoftwareName) && softwareName.MatchString(req.ClientSoftwareVersion)),
 		req.Version >= 5 && (req.ClusterID == nil) != (req.NodeID == -1):
 		resp.ErrorCode = kerr.InvalidRequest.Code
 	case req.ClusterID != nil && !s.isBroker(*req.ClusterID, req.NodeID):
@@ -46,7 +47,8 @@ func (s *Server) apiVersions(_ context.Context, c *call, req *kmsg.ApiVersionsRe
 			break
 		}
 		s.limited.Warn("client expected another broker", "client", c.peer, "listener", c.listener,
-			"expected_cluster", fmt.Sprintf("%.64s", *req.ClusterID), "expected_broker", req.NodeID, "cluster", s.config.ClusterID(), "broker", s.config.NodeID,
+			"expected_cluster", fmt.Sprintf("%.64s", *req.ClusterID), "expected_broker", req.NodeID,
+			"cluster", s.config.ClusterID(), "broker", s.config.NodeID,
 			"fix", "if this repeats, check advertised.listeners and any load balancer")
 	default:
 		resp.ApiKeys = s.advertised()

@@ -38,7 +38,8 @@ func (s *Server) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopi
 
 	once, twice := splitDuplicates(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	for _, name := range twice {
-		resp.Topics = append(resp.Topics, createFailed(name, kerr.InvalidRequest.Code, "the topic occurs twice in the request"))
+		resp.Topics = append(resp.Topics,
+			createFailed(name, kerr.InvalidRequest.Code, "the topic occurs twice in the request"))
 	}
 	once = slices.DeleteFunc(once, func(t kmsg.CreateTopicsRequestTopic) bool {
 		allowed := c.authorizeCreate(t.Topic)
@@ -82,7 +83,8 @@ func (s *Server) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopi
 func creatable(t kmsg.CreateTopicsRequestTopic) *controllerv1.CreatableTopic {
 	c := &controllerv1.CreatableTopic{Name: t.Topic, NumPartitions: t.NumPartitions, ReplicationFactor: int32(t.ReplicationFactor)}
 	for _, a := range t.ReplicaAssignment {
-		c.Assignments = append(c.Assignments, &controllerv1.ReplicaAssignment{PartitionId: a.Partition, BrokerIds: a.Replicas})
+		c.Assignments = append(c.Assignments,
+			&controllerv1.ReplicaAssignment{PartitionId: a.Partition, BrokerIds: a.Replicas})
 	}
 	for _, e := range t.Configs {
 		c.Configs = append(c.Configs, &controllerv1.TopicConfig{Key: e.Name, Value: e.Value})

@@ -36,7 +36,8 @@ func creates(offset int64) func(context.Context, *controllerv1.CreateTopicsReque
 		resp := &controllerv1.CreateTopicsResponse{MetadataOffset: offset}
 		for _, t := range req.GetTopics() {
 			resp.Topics = append(resp.Topics, &controllerv1.CreateTopicResult{
-				Name: t.GetName(), TopicId: uuid(8).Bytes(), NumPartitions: t.GetNumPartitions(), ReplicationFactor: t.GetReplicationFactor(), Configs: t.GetConfigs(),
+				Name: t.GetName(), TopicId: uuid(8).Bytes(), NumPartitions: t.GetNumPartitions(),
+				ReplicationFactor: t.GetReplicationFactor(), Configs: t.GetConfigs(),
 			})
 		}
 		return resp, nil
@@ -74,7 +75,8 @@ func TestCreateTopicsAsksTheController(t *testing.T) {
 		req.Topics = append(req.Topics, assigned)
 
 		resp := ask[*kmsg.CreateTopicsResponse](t, ts, req, version)
-		if len(resp.Topics) != 2 || resp.Topics[0].Topic != "bar" || resp.Topics[0].ErrorCode != 0 || resp.Topics[1].Topic != "baz" {
+		if len(resp.Topics) != 2 || resp.Topics[0].Topic != "bar" ||
+			resp.Topics[0].ErrorCode != 0 || resp.Topics[1].Topic != "baz" {
 			t.Fatalf("%+v", resp.Topics)
 		}
 		got := resp.Topics[0]
@@ -88,13 +90,15 @@ func TestCreateTopicsAsksTheController(t *testing.T) {
 			t.Fatalf("topic id %x", got.TopicID)
 		}
 		bar, baz, cause := asked.Topics[0], asked.Topics[1], asked.GetContext().GetCause()
-		if bar.GetNumPartitions() != 3 || bar.GetReplicationFactor() != 2 || bar.GetConfigs()[0].GetValue() != "1000" || asked.GetValidateOnly() {
+		if bar.GetNumPartitions() != 3 || bar.GetReplicationFactor() != 2 ||
+			bar.GetConfigs()[0].GetValue() != "1000" || asked.GetValidateOnly() {
 			t.Fatalf("asked for %v", bar)
 		}
 		if baz.GetNumPartitions() != -1 || baz.GetAssignments()[0].GetBrokerIds()[0] != 2 {
 			t.Fatalf("asked for %v", baz)
 		}
-		if len(asked.GetContext().GetRequestId()) != 16 || cause.GetPrincipal() != "User:ANONYMOUS" || cause.GetRequestKind() != "CreateTopics" || cause.GetClientAddress() != "pipe" {
+		if len(asked.GetContext().GetRequestId()) != 16 || cause.GetPrincipal() != "User:ANONYMOUS" ||
+			cause.GetRequestKind() != "CreateTopics" || cause.GetClientAddress() != "pipe" {
 			t.Fatalf("context %v", asked.GetContext())
 		}
 	})
@@ -109,7 +113,8 @@ func TestCreateTopicsTranslatesRefusals(t *testing.T) {
 		}}, nil
 	}
 	got := ask[*kmsg.CreateTopicsResponse](t, ts, createRequest("a", "b"), 7).Topics
-	if got[0].ErrorCode != kerr.TopicAlreadyExists.Code || *got[0].ErrorMessage != "there is one" || got[1].ErrorCode != kerr.RequestTimedOut.Code || got[1].ErrorMessage != nil {
+	if got[0].ErrorCode != kerr.TopicAlreadyExists.Code || *got[0].ErrorMessage != "there is one" ||
+		got[1].ErrorCode != kerr.RequestTimedOut.Code || got[1].ErrorMessage != nil {
 		t.Fatalf("%+v", got)
 	}
 }
@@ -137,7 +142,8 @@ func TestCreateTopicsRefusesRepeatedNames(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ts.controller.create = creates(0)
 	got := ask[*kmsg.CreateTopicsResponse](t, ts, createRequest("a", "b", "a", "a"), 7).Topics
-	if len(got) != 2 || got[0].Topic != "a" || got[0].ErrorCode != kerr.InvalidRequest.Code || got[1].Topic != "b" || got[1].ErrorCode != 0 {
+	if len(got) != 2 || got[0].Topic != "a" || got[0].ErrorCode != kerr.InvalidRequest.Code ||
+		got[1].Topic != "b" || got[1].ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
 	if got := ask[*kmsg.CreateTopicsResponse](t, ts, createRequest("a", "a"), 7).Topics; len(got) != 1 {
@@ -181,7 +187,9 @@ func TestCreatorReadsItsOwnWrite(t *testing.T) {
 }
 
 func TestAdminTimeouts(t *testing.T) {
-	for millis, want := range map[int32]time.Duration{-1: adminTimeoutDefault, 0: adminTimeoutDefault, 1500: 1500 * time.Millisecond, 1<<31 - 1: adminTimeoutMax} {
+	for millis, want := range map[int32]time.Duration{
+		-1: adminTimeoutDefault, 0: adminTimeoutDefault, 1500: 1500 * time.Millisecond, 1<<31 - 1: adminTimeoutMax,
+	} {
 		if got := adminTimeout(millis); got != want {
 			t.Errorf("%d: %s, want %s", millis, got, want)
 		}
@@ -214,7 +222,8 @@ func TestDeleteTopicsAsksTheController(t *testing.T) {
 		byID.TopicID = uuid(7)
 		req.Topics = append(req.Topics, byID)
 		got := ask[*kmsg.DeleteTopicsResponse](t, ts, req, version).Topics
-		if *got[0].Topic != "twice" || got[0].ErrorCode != 42 || *got[1].Topic != "foo" || got[1].ErrorCode != 0 || *got[2].Topic != "nope" || got[2].ErrorCode != 3 {
+		if *got[0].Topic != "twice" || got[0].ErrorCode != 42 || *got[1].Topic != "foo" ||
+			got[1].ErrorCode != 0 || *got[2].Topic != "nope" || got[2].ErrorCode != 3 {
 			t.Fatalf("%+v", got)
 		}
 		if version >= 6 && (len(got) != 4 || got[3].Topic != nil || got[3].TopicID != uuid(7) || got[3].ErrorCode != 0) {
@@ -230,7 +239,8 @@ func TestDeleteTopicsWithoutAController(t *testing.T) {
 	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TopicNames = []string{"foo"}
-	if got := ask[*kmsg.DeleteTopicsResponse](t, ts, req, 5).Topics; len(got) != 1 || got[0].ErrorCode != kerr.RequestTimedOut.Code || *got[0].Topic != "foo" {
+	got := ask[*kmsg.DeleteTopicsResponse](t, ts, req, 5).Topics
+	if len(got) != 1 || got[0].ErrorCode != kerr.RequestTimedOut.Code || *got[0].Topic != "foo" {
 		t.Fatalf("%+v", got)
 	}
 }

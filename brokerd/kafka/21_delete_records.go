@@ -54,7 +54,8 @@ func (s *Server) deleteRecords(ctx context.Context, c *call, req *kmsg.DeleteRec
 		}
 		resp.Topics[i] = out
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(max(req.TimeoutMillis, 0))*time.Millisecond, adminTimeoutMax))
+	ctx, cancel := context.WithTimeout(ctx,
+		min(time.Duration(max(req.TimeoutMillis, 0))*time.Millisecond, adminTimeoutMax))
 	defer cancel()
 	for i, deleted := range s.config.Replicas.DeleteRecords(ctx, deletions) {
 		outs[i].LowWatermark, outs[i].ErrorCode = deleted.LowWatermark, s.code(deleted.Err)

@@ -15,7 +15,8 @@ import (
 // Ids come from blocks that the controller allocates, so they are unique in the cluster. A request to bump the epoch
 // gets a new id, as in Kafka. If no block is available, the client gets COORDINATOR_LOAD_IN_PROGRESS and retries.
 //
-// A request with a transactional id goes to its coordinator, which fences the previous producer and aborts its transaction.
+// A request with a transactional id goes to its coordinator, which fences the previous producer and aborts its
+// transaction.
 var initProducerIDAPI = api{
 	key:        22,
 	advertised: versions(0, 5),

@@ -13,8 +13,8 @@ import (
 
 // AddPartitionsToTxn, key 24, versions 0 to 5: adds partitions to a transaction, all or none.
 //
-// Producers send versions 0 to 3, and only with the classic protocol. Versions 4 and 5 come from partition leaders, which
-// verify the batches of several transactions with one request (KIP-890).
+// Producers send versions 0 to 3, and only with the classic protocol. Versions 4 and 5 come from partition leaders,
+// which verify the batches of several transactions with one request (KIP-890).
 var addPartitionsToTxnAPI = api{
 	key:        24,
 	advertised: versions(0, 5),
@@ -39,7 +39,8 @@ func (s *Server) addPartitionsToTxn(ctx context.Context, c *call, req *kmsg.AddP
 	if !c.authorizeTransaction(req.TransactionalID) {
 		return transactionDenied(req), nil
 	}
-	find, resp, refused := c.finder(), state.Refuse(req, kerr.OperationNotAttempted).(*kmsg.AddPartitionsToTxnResponse), false
+	find, resp, refused := c.finder(), state.Refuse(req,
+		kerr.OperationNotAttempted).(*kmsg.AddPartitionsToTxnResponse), false
 	for _, t := range resp.Topics {
 		for i, p := range t.Partitions {
 			_, code := find.byName(t.Topic, p.Partition)

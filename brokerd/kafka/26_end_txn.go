@@ -8,8 +8,8 @@ import (
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
-// EndTxn, key 26, versions 0 to 5: commits or aborts a transaction. It responds when the decision is replicated, which is
-// before the partitions have their markers.
+// EndTxn, key 26, versions 0 to 5: commits or aborts a transaction. It responds when the decision is replicated, which
+// is before the partitions have their markers.
 //
 // Version 5 raises the producer epoch (KIP-890). A late request of an earlier version closes its connection (I28).
 var endTxnAPI = api{

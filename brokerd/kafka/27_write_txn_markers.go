@@ -13,8 +13,8 @@ import (
 // WriteTxnMarkers, key 27, versions 1 and 2: ends transactions in partitions that this broker leads. It waits at most a
 // second for replication.
 //
-// Coordinators send it with private tagged fields. Without them it comes from an operator, who can only end a transaction
-// that is open.
+// Coordinators send it with private tagged fields. Without them it comes from an operator, who can only end a
+// transaction that is open.
 var writeTxnMarkersAPI = api{
 	key:        27,
 	advertised: versions(1, 2),
@@ -29,7 +29,8 @@ func (s *Server) writeTxnMarkers(ctx context.Context, c *call, req *kmsg.WriteTx
 	if txn.FromCoordinator(req) {
 		allowed = c.authorizeBroker()
 	} else if allowed = c.hasClusterAction() || c.rights.Authorize(authorizer.Alter, authorizer.Cluster()); allowed {
-		s.limited.Warn("an operator writes transaction markers", "principal", c.conn.principal, "client", c.peer, "markers", len(req.Markers))
+		s.limited.Warn("an operator writes transaction markers",
+			"principal", c.conn.principal, "client", c.peer, "markers", len(req.Markers))
 	}
 	var results []error
 	if allowed {

@@ -22,8 +22,8 @@ import (
 // TxnOffsetCommit, key 28, versions 0 to 6: stores a consumer's offsets as part of a transaction. They count only after
 // the transaction has committed (I29).
 //
-// The transaction's coordinator first verifies the group's partition of __consumer_offsets, as for Produce. Version 5 also
-// adds that partition to the transaction (KIP-890), and version 6 identifies topics by id.
+// The transaction's coordinator first verifies the group's partition of __consumer_offsets, as for Produce. Version 5
+// also adds that partition to the transaction (KIP-890), and version 6 identifies topics by id.
 var txnOffsetCommitAPI = api{
 	key:        28,
 	advertised: versions(0, 6),
@@ -53,7 +53,8 @@ func (s *Server) txnOffsetCommit(ctx context.Context, c *call, req *kmsg.TxnOffs
 	if verification, refusal := s.verifyOffsets(ctx, find.img, req); refusal != nil {
 		committed = groupstate.Refuse(known, refusal)
 	} else {
-		committed = s.authorizedGroupRequest(ctx, c, req.Group, &groupstate.TxnCommit{TxnOffsetCommitRequest: known, Verification: verification})
+		committed = s.authorizedGroupRequest(ctx, c, req.Group,
+			&groupstate.TxnCommit{TxnOffsetCommitRequest: known, Verification: verification})
 	}
 	c.conn.sentAfter = time.Now()
 	if committed == nil {
@@ -95,8 +96,8 @@ func splitTxnCommit(find finder, req *kmsg.TxnOffsetCommitRequest) (resp *kmsg.T
 	return resp, known, results
 }
 
-// verifyOffsets verifies that the group's partition of __consumer_offsets belongs to the transaction (I27). Clients retry
-// COORDINATOR_LOAD_IN_PROGRESS without looking for the group's coordinator again.
+// verifyOffsets verifies that the group's partition of __consumer_offsets belongs to the transaction (I27). Clients
+// retry COORDINATOR_LOAD_IN_PROGRESS without looking for the group's coordinator again.
 func (s *Server) verifyOffsets(ctx context.Context, img *fsm.Image, req *kmsg.TxnOffsetCommitRequest) (partlog.Verification, *kerr.Error) {
 	topic, ok := img.TopicByName(fsm.OffsetsTopic)
 	if !ok {
@@ -117,7 +118,8 @@ func (s *Server) verifyOffsets(ctx context.Context, img *fsm.Image, req *kmsg.Tx
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
 	verdict := s.config.Verifier.Verify(ctx, state.Verification{
-		TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch, Partitions: []fsm.PartitionID{id}, Add: add,
+		TransactionalID: req.TransactionalID, ProducerID: req.ProducerID,
+		ProducerEpoch: req.ProducerEpoch, Partitions: []fsm.PartitionID{id}, Add: add,
 	})
 	if refusal := verdict.Of(id); refusal != nil {
 		return v, cmp.Or(finalRefusal(refusal, req.Version >= abortableCommitVersion), kerr.CoordinatorLoadInProgress)

@@ -40,13 +40,15 @@ func (s *Server) describeACLs(_ context.Context, _ *call, req *kmsg.DescribeACLs
 	for _, a := range filter.List(s.config.Image()) {
 		if a.ResourceType != last.ResourceType || a.ResourceName != last.ResourceName || a.PatternType != last.PatternType {
 			resp.Resources = append(resp.Resources, kmsg.DescribeACLsResponseResource{
-				ResourceType: kmsg.ACLResourceType(a.ResourceType), ResourceName: a.ResourceName, ResourcePatternType: kmsg.ACLResourcePatternType(a.PatternType),
+				ResourceType: kmsg.ACLResourceType(a.ResourceType), ResourceName: a.ResourceName,
+				ResourcePatternType: kmsg.ACLResourcePatternType(a.PatternType),
 			})
 			last = a
 		}
 		resource := &resp.Resources[len(resp.Resources)-1]
 		resource.ACLs = append(resource.ACLs, kmsg.DescribeACLsResponseResourceACL{
-			Principal: a.Principal, Host: a.Host, Operation: kmsg.ACLOperation(a.Operation), PermissionType: kmsg.ACLPermissionType(a.Permission),
+			Principal: a.Principal, Host: a.Host, Operation: kmsg.ACLOperation(a.Operation),
+			PermissionType: kmsg.ACLPermissionType(a.Permission),
 		})
 	}
 	return resp, nil

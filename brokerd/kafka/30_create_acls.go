@@ -52,7 +52,8 @@ func (s *Server) createACLs(ctx context.Context, c *call, req *kmsg.CreateACLsRe
 }
 
 func failCreateACLs(req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse, code int16, message string) {
-	resp.Results = slices.Repeat([]kmsg.CreateACLsResponseResult{{ErrorCode: code, ErrorMessage: &message}}, len(req.Creations))
+	resp.Results = slices.Repeat([]kmsg.CreateACLsResponseResult{{ErrorCode: code, ErrorMessage: &message}},
+		len(req.Creations))
 }
 
 func denyCreateACLs(req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) {

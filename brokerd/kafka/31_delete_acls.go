@@ -54,15 +54,18 @@ func (s *Server) deleteACLs(ctx context.Context, c *call, req *kmsg.DeleteACLsRe
 func deletedACLs(entries []*metadatav1.AccessControlEntry) (list []kmsg.DeleteACLsResponseResultMatchingACL) {
 	for _, e := range entries {
 		list = append(list, kmsg.DeleteACLsResponseResultMatchingACL{
-			ResourceType: kmsg.ACLResourceType(e.GetResourceType()), ResourceName: e.GetResourceName(), ResourcePatternType: kmsg.ACLResourcePatternType(e.GetPatternType()),
-			Principal: e.GetPrincipal(), Host: e.GetHost(), Operation: kmsg.ACLOperation(e.GetOperation()), PermissionType: kmsg.ACLPermissionType(e.GetPermission()),
+			ResourceType: kmsg.ACLResourceType(e.GetResourceType()), ResourceName: e.GetResourceName(),
+			ResourcePatternType: kmsg.ACLResourcePatternType(e.GetPatternType()),
+			Principal:           e.GetPrincipal(), Host: e.GetHost(), Operation: kmsg.ACLOperation(e.GetOperation()),
+			PermissionType: kmsg.ACLPermissionType(e.GetPermission()),
 		})
 	}
 	return list
 }
 
 func failDeleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse, code int16, message string) {
-	resp.Results = slices.Repeat([]kmsg.DeleteACLsResponseResult{{ErrorCode: code, ErrorMessage: &message}}, len(req.Filters))
+	resp.Results = slices.Repeat([]kmsg.DeleteACLsResponseResult{{ErrorCode: code, ErrorMessage: &message}},
+		len(req.Filters))
 }
 
 func denyDeleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {

@@ -38,7 +38,8 @@ func (s *Server) describeConfigs(ctx context.Context, c *call, req *kmsg.Describ
 	}
 	resp := newResponse[*kmsg.DescribeConfigsResponse](req)
 	d := &configDescriber{
-		img: img, static: s.config.Static, self: s.config.NodeID, process: s.config.Process, connectionsMax: s.limits.ConnectionsMax,
+		img: img, static: s.config.Static, self: s.config.NodeID,
+		process: s.config.Process, connectionsMax: s.limits.ConnectionsMax,
 		documented: req.IncludeDocumentation && req.Version >= 3, synonyms: req.IncludeSynonyms && req.Version >= 1,
 	}
 	resp.Resources = make([]kmsg.DescribeConfigsResponseResource, 0, len(req.Resources))
@@ -191,7 +192,8 @@ func (d *configDescriber) broker(name string) (lists [][]topicconfig.Value, err 
 		return lists, ""
 	}
 	if name != strconv.Itoa(int(d.self)) {
-		return nil, fmt.Sprintf("broker %d cannot describe the configs of broker %.20q; send the request to that broker", d.self, name)
+		return nil, fmt.Sprintf("broker %d cannot describe the configs of broker %.20q; send the request to that broker",
+			d.self, name)
 	}
 	lists = topicconfig.Server(d.img, d.static.On(d.self))
 	for _, list := range lists {
@@ -231,7 +233,8 @@ func (d *configDescriber) config(list []topicconfig.Value) kmsg.DescribeConfigsR
 		if v.Source == topicconfig.SourceTopic || v.Source == topicconfig.SourceGroup {
 			synonym.Name = v.Key.Name
 		}
-		if synonym.Name == "" || !v.Listed() || v.Source == topicconfig.SourceDefault && slices.Contains(nullDefaults, synonym.Name) {
+		if synonym.Name == "" || !v.Listed() ||
+			v.Source == topicconfig.SourceDefault && slices.Contains(nullDefaults, synonym.Name) {
 			continue // Kafka lists no synonym for this default
 		}
 		c.ConfigSynonyms = append(c.ConfigSynonyms, synonym)

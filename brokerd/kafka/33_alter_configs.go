@@ -79,10 +79,11 @@ func (s *Server) configsAltered(ctx context.Context, c *call, kind string, ask *
 }
 
 // dropUnchanged removes the changes that Kafka accepts for this broker and the controller would refuse, if they set the
-// value that the broker has. It reports whether one of them names a keystore or a truststore: that is how tools ask Kafka
-// to read the file again.
+// value that the broker has. It reports whether one of them names a keystore or a truststore: that is how tools ask
+// Kafka to read the file again.
 func (s *Server) dropUnchanged(r *controllerv1.AlterConfigsResource) (reload bool) {
-	if s.config.Process.Has == nil || resourceType(r.GetType()) != kmsg.ConfigResourceTypeBroker || r.GetName() != strconv.Itoa(int(s.config.NodeID)) {
+	if s.config.Process.Has == nil || resourceType(r.GetType()) != kmsg.ConfigResourceTypeBroker ||
+		r.GetName() != strconv.Itoa(int(s.config.NodeID)) {
 		return false
 	}
 	r.Changes = slices.DeleteFunc(r.Changes, func(c *controllerv1.ConfigChange) bool {

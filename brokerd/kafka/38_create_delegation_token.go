@@ -28,7 +28,8 @@ var createTokenAPI = api{
 func (s *Server) createToken(ctx context.Context, c *call, req *kmsg.CreateDelegationTokenRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.CreateDelegationTokenResponse](req)
 	ask := &controllerv1.CreateDelegationTokenRequest{
-		Context: c.requestContext("CreateDelegationToken", adminTimeoutDefault), Owner: c.conn.principal, MaxLifetimeMs: req.MaxLifetimeMillis,
+		Context: c.requestContext("CreateDelegationToken", adminTimeoutDefault),
+		Owner:   c.conn.principal, MaxLifetimeMs: req.MaxLifetimeMillis,
 	}
 	if req.OwnerPrincipalName != nil && *req.OwnerPrincipalName != "" && req.OwnerPrincipalType != nil {
 		ask.Owner = *req.OwnerPrincipalType + ":" + *req.OwnerPrincipalName

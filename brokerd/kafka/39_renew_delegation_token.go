@@ -30,7 +30,8 @@ func (s *Server) renewToken(ctx context.Context, c *call, req *kmsg.RenewDelegat
 	ctx, cancel := context.WithTimeout(ctx, adminTimeoutDefault)
 	defer cancel()
 	renewed, err := s.config.Controller.RenewDelegationToken(ctx, &controllerv1.RenewDelegationTokenRequest{
-		Context: c.requestContext("RenewDelegationToken", adminTimeoutDefault), Hmac: req.HMAC, RenewPeriodMs: req.RenewTimeMillis,
+		Context: c.requestContext("RenewDelegationToken",
+			adminTimeoutDefault), Hmac: req.HMAC, RenewPeriodMs: req.RenewTimeMillis,
 	})
 	if resp.ErrorCode = s.code(err); err == nil {
 		s.awaitMetadata(ctx, renewed.GetMetadataOffset())

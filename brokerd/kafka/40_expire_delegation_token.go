@@ -30,7 +30,8 @@ func (s *Server) expireToken(ctx context.Context, c *call, req *kmsg.ExpireDeleg
 	ctx, cancel := context.WithTimeout(ctx, adminTimeoutDefault)
 	defer cancel()
 	expired, err := s.config.Controller.ExpireDelegationToken(ctx, &controllerv1.ExpireDelegationTokenRequest{
-		Context: c.requestContext("ExpireDelegationToken", adminTimeoutDefault), Hmac: req.HMAC, ExpiryPeriodMs: req.ExpiryPeriodMillis,
+		Context: c.requestContext("ExpireDelegationToken",
+			adminTimeoutDefault), Hmac: req.HMAC, ExpiryPeriodMs: req.ExpiryPeriodMillis,
 	})
 	if resp.ErrorCode = s.code(err); err == nil {
 		s.awaitMetadata(ctx, expired.GetMetadataOffset())

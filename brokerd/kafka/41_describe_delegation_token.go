@@ -47,7 +47,8 @@ func (s *Server) describeTokens(ctx context.Context, c *call, req *kmsg.Describe
 		if req.Owners != nil && !slices.ContainsFunc(users, func(user string) bool { return wanted[user] }) {
 			continue
 		}
-		if slices.Contains(users, c.conn.principal) || c.rights.Visible(authorizer.Describe, authorizer.DelegationToken(t.ID)) ||
+		if slices.Contains(users, c.conn.principal) ||
+			c.rights.Visible(authorizer.Describe, authorizer.DelegationToken(t.ID)) ||
 			c.rights.Visible(authorizer.DescribeTokens, authorizer.User(t.Owner)) {
 			resp.TokenDetails = append(resp.TokenDetails, tokenDetail(t, hmacs[t.ID]))
 		}
@@ -60,7 +61,8 @@ func (s *Server) ownHMACs(ctx context.Context, c *call) (map[string][]byte, erro
 	ctx, cancel := context.WithTimeout(ctx, adminTimeoutDefault)
 	defer cancel()
 	own, err := s.config.Controller.ListDelegationTokens(ctx, &controllerv1.ListDelegationTokensRequest{
-		Context: c.requestContext("DescribeDelegationToken", adminTimeoutDefault), Owners: []string{c.conn.principal}, OwnHmacs: true,
+		Context: c.requestContext("DescribeDelegationToken",
+			adminTimeoutDefault), Owners: []string{c.conn.principal}, OwnHmacs: true,
 	})
 	if err != nil {
 		return nil, err

@@ -77,7 +77,9 @@ func denyAlterReassignments(req *kmsg.AlterPartitionAssignmentsRequest, resp *km
 	for _, t := range req.Topics {
 		out := kmsg.AlterPartitionAssignmentsResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
-			out.Partitions = append(out.Partitions, kmsg.AlterPartitionAssignmentsResponseTopicPartition{Partition: p.Partition, ErrorCode: resp.ErrorCode, ErrorMessage: resp.ErrorMessage})
+			out.Partitions = append(out.Partitions, kmsg.AlterPartitionAssignmentsResponseTopicPartition{
+				Partition: p.Partition, ErrorCode: resp.ErrorCode, ErrorMessage: resp.ErrorMessage,
+			})
 		}
 		resp.Topics = append(resp.Topics, out)
 	}

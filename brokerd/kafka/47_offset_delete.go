@@ -33,7 +33,8 @@ func (s *Server) offsetDelete(ctx context.Context, c *call, req *kmsg.OffsetDele
 		found, missing := kmsg.OffsetDeleteRequestTopic{Topic: t.Topic}, kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
 			if _, code := find.byName(t.Topic, p.Partition); code != 0 {
-				missing.Partitions = append(missing.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
+				missing.Partitions = append(missing.Partitions,
+					kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
 			} else {
 				found.Partitions = append(found.Partitions, p)
 			}

@@ -83,6 +83,7 @@ func quotasAltered(entity []*metadatav1.QuotaEntity, code int16, message string)
 
 func denyAlterClientQuotas(req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
 	for _, e := range req.Entries {
-		resp.Entries = append(resp.Entries, quotasAltered(alterQuotas(e).GetEntity(), kerr.ClusterAuthorizationFailed.Code, notAuthorized))
+		resp.Entries = append(resp.Entries,
+			quotasAltered(alterQuotas(e).GetEntity(), kerr.ClusterAuthorizationFailed.Code, notAuthorized))
 	}
 }

@@ -32,7 +32,8 @@ func (s *Server) describeScrams(_ context.Context, _ *call, req *kmsg.DescribeUs
 		resp.Results = allScrams(img)
 		return resp, nil
 	}
-	once, twice := splitDuplicates(req.Users, func(u kmsg.DescribeUserSCRAMCredentialsRequestUser) string { return u.Name })
+	once, twice := splitDuplicates(req.Users,
+		func(u kmsg.DescribeUserSCRAMCredentialsRequestUser) string { return u.Name })
 	for _, u := range once {
 		m := describedUser(u.Name)
 		if m.CredentialInfos = scramsOf(img, u.Name); len(m.CredentialInfos) == 0 {
@@ -88,5 +89,6 @@ func scramInfo(c fsm.ScramCredential) kmsg.DescribeUserSCRAMCredentialsResponseR
 // denyDescribeScrams returns one result without a name for each user, as Kafka does.
 func denyDescribeScrams(req *kmsg.DescribeUserSCRAMCredentialsRequest, resp *kmsg.DescribeUserSCRAMCredentialsResponse) {
 	resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
-	resp.Results = slices.Repeat([]kmsg.DescribeUserSCRAMCredentialsResponseResult{{ErrorCode: resp.ErrorCode}}, len(req.Users))
+	resp.Results = slices.Repeat([]kmsg.DescribeUserSCRAMCredentialsResponseResult{{ErrorCode: resp.ErrorCode}},
+		len(req.Users))
 }

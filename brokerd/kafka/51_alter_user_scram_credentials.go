@@ -61,7 +61,8 @@ func scramAlteration(c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) *contr
 	}
 	for _, u := range req.Upsertions {
 		ask.Upsertions = append(ask.Upsertions, &controllerv1.ScramUpsertion{
-			Name: u.Name, Mechanism: int32(u.Mechanism), Iterations: u.Iterations, Salt: u.Salt, SaltedPassword: u.SaltedPassword,
+			Name: u.Name, Mechanism: int32(u.Mechanism), Iterations: u.Iterations,
+			Salt: u.Salt, SaltedPassword: u.SaltedPassword,
 		})
 	}
 	return ask
@@ -82,6 +83,7 @@ func scramUsers(req *kmsg.AlterUserSCRAMCredentialsRequest) []string {
 func denyAlterScrams(req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
 	code, message := clusterDenied()
 	for _, user := range slices.Compact(slices.Sorted(slices.Values(scramUsers(req)))) {
-		resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: user, ErrorCode: code, ErrorMessage: message})
+		resp.Results = append(resp.Results,
+			kmsg.AlterUserSCRAMCredentialsResponseResult{User: user, ErrorCode: code, ErrorMessage: message})
 	}
 }

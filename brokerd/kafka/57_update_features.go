@@ -36,7 +36,8 @@ func (s *Server) updateFeatures(ctx context.Context, c *call, req *kmsg.UpdateFe
 	defer cancel()
 	ask := &controllerv1.UpdateFeaturesRequest{Context: c.requestContext("UpdateFeatures", timeout), ValidateOnly: req.ValidateOnly && req.Version >= 1}
 	for _, u := range req.FeatureUpdates {
-		ask.Updates = append(ask.Updates, &controllerv1.FeatureUpdate{Name: u.Feature, Level: int32(u.MaxVersionLevel), Type: updateType(req.Version, u)})
+		ask.Updates = append(ask.Updates,
+			&controllerv1.FeatureUpdate{Name: u.Feature, Level: int32(u.MaxVersionLevel), Type: updateType(req.Version, u)})
 	}
 	updated, err := s.config.Controller.UpdateFeatures(ctx, ask)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
-// DescribeProducers, key 61, version 0: lists the idempotent producers of partitions (KIP-664). As in Kafka, any replica
-// responds, not only the leader.
+// DescribeProducers, key 61, version 0: lists the idempotent producers of partitions (KIP-664). As in Kafka, any
+// replica responds, not only the leader.
 var describeProducersAPI = api{
 	key:        61,
 	advertised: versions(0, 0),
@@ -35,9 +35,12 @@ func (s *Server) describeProducers(_ context.Context, c *call, req *kmsg.Describ
 			}
 			switch {
 			case code == kerr.TopicAuthorizationFailed.Code:
-				topic.Partitions = append(topic.Partitions, kmsg.DescribeProducersResponseTopicPartition{Partition: partition, ErrorCode: code, ErrorMessage: messageOf(notAuthorized)})
+				topic.Partitions = append(topic.Partitions, kmsg.DescribeProducersResponseTopicPartition{
+					Partition: partition, ErrorCode: code, ErrorMessage: messageOf(notAuthorized),
+				})
 			case code != 0:
-				topic.Partitions = append(topic.Partitions, kmsg.DescribeProducersResponseTopicPartition{Partition: partition, ErrorCode: code})
+				topic.Partitions = append(topic.Partitions,
+					kmsg.DescribeProducersResponseTopicPartition{Partition: partition, ErrorCode: code})
 			case !seen.skip(id):
 				topic.Partitions = append(topic.Partitions, s.activeProducers(id))
 			}

@@ -8,8 +8,8 @@ import (
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
-// ListTransactions, key 66, versions 0 to 2: lists the transactional ids that this broker coordinates and the client may
-// describe. The pattern of version 2 has RE2's syntax, as in Kafka.
+// ListTransactions, key 66, versions 0 to 2: lists the transactional ids that this broker coordinates and the client
+// may describe. The pattern of version 2 has RE2's syntax, as in Kafka.
 var listTransactionsAPI = api{
 	key:        66,
 	advertised: versions(0, 2),

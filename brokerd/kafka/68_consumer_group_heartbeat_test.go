@@ -40,14 +40,17 @@ func TestARegularExpressionFollowsTheACLs(t *testing.T) {
 			t.Helper()
 			ask[*kmsg.ConsumerGroupHeartbeatResponse](t, ts, joinOf(nil, new("f.*")), 1) // starts the job
 			time.Sleep(2 * time.Second)
-			if resp := ask[*kmsg.ConsumerGroupHeartbeatResponse](t, ts, joinOf(nil, new("f.*")), 1); resp.ErrorCode != 0 || len(resp.Assignment.Topics) != topics {
+			resp := ask[*kmsg.ConsumerGroupHeartbeatResponse](t, ts, joinOf(nil, new("f.*")), 1)
+			if resp.ErrorCode != 0 || len(resp.Assignment.Topics) != topics {
 				t.Fatalf("want %d topics, got %+v %+v", topics, resp, resp.Assignment)
 			}
 		}
 		describe := func() kmsg.ConsumerGroupDescribeResponseGroup {
-			return ask[*kmsg.ConsumerGroupDescribeResponse](t, ts, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}}, 1).Groups[0]
+			return ask[*kmsg.ConsumerGroupDescribeResponse](t, ts,
+				&kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}}, 1).Groups[0]
 		}
-		if resp := ask[*kmsg.ConsumerGroupHeartbeatResponse](t, ts, joinOf([]string{"foo"}, nil), 1); resp.ErrorCode != kerr.TopicAuthorizationFailed.Code {
+		if resp := ask[*kmsg.ConsumerGroupHeartbeatResponse](t, ts,
+			joinOf([]string{"foo"}, nil), 1); resp.ErrorCode != kerr.TopicAuthorizationFailed.Code {
 			t.Fatalf("a denied topic gets %+v", resp)
 		}
 		expect(0)
@@ -72,13 +75,15 @@ func TestOffsetsByTopicID(t *testing.T) {
 		commit := &kmsg.OffsetCommitRequest{Group: "g", MemberID: "m", Generation: epoch}
 		asked := kmsg.OffsetFetchRequestGroup{Group: "g", MemberID: new("m"), MemberEpoch: epoch}
 		for _, id := range []fsm.UUID{uuid(7), uuid(8), uuid(9)} { // allowed, denied and unknown
-			commit.Topics = append(commit.Topics, kmsg.OffsetCommitRequestTopic{TopicID: id, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 5}}})
+			commit.Topics = append(commit.Topics,
+				kmsg.OffsetCommitRequestTopic{TopicID: id, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 5}}})
 			asked.Topics = append(asked.Topics, kmsg.OffsetFetchRequestGroupTopic{TopicID: id, Partitions: []int32{0}})
 		}
 		codes := []int16{0, kerr.TopicAuthorizationFailed.Code, kerr.UnknownTopicID.Code}
-		if !slices.EqualFunc(ask[*kmsg.OffsetCommitResponse](t, ts, commit, 10).Topics, []int{0, 1, 2}, func(got kmsg.OffsetCommitResponseTopic, i int) bool {
-			return got.TopicID == commit.Topics[i].TopicID && got.Partitions[0].ErrorCode == codes[i]
-		}) {
+		if !slices.EqualFunc(ask[*kmsg.OffsetCommitResponse](t, ts, commit, 10).Topics,
+			[]int{0, 1, 2}, func(got kmsg.OffsetCommitResponseTopic, i int) bool {
+				return got.TopicID == commit.Topics[i].TopicID && got.Partitions[0].ErrorCode == codes[i]
+			}) {
 			t.Fatal("OffsetCommit has other topics or codes than expected")
 		}
 		stale := asked
@@ -93,7 +98,8 @@ func TestOffsetsByTopicID(t *testing.T) {
 			got = append(got, line)
 		}
 		want := []string{
-			fmt.Sprintf("0 %s 5 0 %s -1 %d %s -1 %d", uuid(7), uuid(8), codes[1], uuid(9), codes[2]), fmt.Sprintf("0 %s 5 0", uuid(7)), fmt.Sprint(kerr.StaleMemberEpoch.Code),
+			fmt.Sprintf("0 %s 5 0 %s -1 %d %s -1 %d", uuid(7), uuid(8), codes[1], uuid(9), codes[2]),
+			fmt.Sprintf("0 %s 5 0", uuid(7)), fmt.Sprint(kerr.StaleMemberEpoch.Code),
 		}
 		if !slices.Equal(got, want) {
 			t.Fatalf("OffsetFetch returns %q, want %q", got, want)

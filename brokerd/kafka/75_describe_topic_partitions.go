@@ -104,8 +104,8 @@ func (d *topicDescriber) namesFromCursor(req *kmsg.DescribeTopicPartitionsReques
 	return slices.DeleteFunc(names, func(name string) bool { return strings.Compare(name, req.Cursor.Topic) < 0 })
 }
 
-// page describes as many partitions of a topic as fit on the page. next is the first partition left out, or -1 if the topic is
-// complete.
+// page describes as many partitions of a topic as fit on the page. next is the first partition left out, or -1 if the
+// topic is complete.
 func (d *topicDescriber) page(name string, first int32, remaining int) (topic kmsg.DescribeTopicPartitionsResponseTopic, next int32) {
 	m := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	m.Topic = kmsg.StringPtr(name)

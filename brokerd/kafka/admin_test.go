@@ -154,7 +154,9 @@ func TestDescribeConfigsTellsWhereAValueComesFrom(t *testing.T) {
 		kind kmsg.ConfigResourceType
 		name string
 		key  string
-	}{{kmsg.ConfigResourceTypeTopic, "foo", "max.message.bytes"}, {kmsg.ConfigResourceTypeBroker, "1", "message.max.bytes"}, {kmsg.ConfigResourceTypeBroker, "2", "x"}, {kmsg.ConfigResourceTypeBroker, "", "x"}} {
+	}{{kmsg.ConfigResourceTypeTopic, "foo", "max.message.bytes"}, {
+		kmsg.ConfigResourceTypeBroker, "1", "message.max.bytes",
+	}, {kmsg.ConfigResourceTypeBroker, "2", "x"}, {kmsg.ConfigResourceTypeBroker, "", "x"}} {
 		m := kmsg.NewDescribeConfigsRequestResource()
 		m.ResourceType, m.ResourceName, m.ConfigNames = r.kind, r.name, []string{r.key}
 		req.Resources = append(req.Resources, m)
@@ -205,7 +207,9 @@ func TestCreatePartitionsTellsNoAssignmentFromAnEmptyOne(t *testing.T) {
 func TestElectLeadersOfAllOfSomeAndOfNone(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ts.controller.reply = &controllerv1.ElectLeadersResponse{Partitions: []*controllerv1.ElectLeaderResult{
-		{Topic: "foo", PartitionId: 0}, {Topic: "foo", PartitionId: 1, Error: &controllerv1.Error{Code: controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED, Message: "leads"}},
+		{Topic: "foo", PartitionId: 0}, {Topic: "foo", PartitionId: 1, Error: &controllerv1.Error{
+			Code: controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED, Message: "leads",
+		}},
 	}}
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.ElectionType = 1
@@ -249,7 +253,8 @@ func TestReassignmentsAreStartedCancelledAndListed(t *testing.T) {
 	for version, keep := range map[int16]bool{0: false, 1: true} {
 		resp := ask[*kmsg.AlterPartitionAssignmentsResponse](t, ts, req, version)
 		asked := ts.controller.asked.(*controllerv1.AlterReassignmentsRequest)
-		if asked.GetKeepReplicationFactor() != keep || asked.GetPartitions()[1].Replicas != nil || !slices.Equal(asked.GetPartitions()[0].GetReplicas().GetIds(), []int32{2}) {
+		if asked.GetKeepReplicationFactor() != keep || asked.GetPartitions()[1].Replicas != nil ||
+			!slices.Equal(asked.GetPartitions()[0].GetReplicas().GetIds(), []int32{2}) {
 			t.Errorf("version %d asked %v", version, asked)
 		}
 		if p := resp.Topics[0].Partitions; p[0].ErrorCode != 0 || p[1].ErrorCode != kerr.NoReassignmentInProgress.Code {
@@ -288,7 +293,8 @@ func TestDescribeLogDirsTellsSizes(t *testing.T) {
 	req.Topics = append(req.Topics, m)
 	resp := ask[*kmsg.DescribeLogDirsResponse](t, ts, req, 5)
 	d := resp.Dirs[0]
-	if gone := resp.Dirs[1]; len(resp.Dirs) != 2 || gone.Dir != "/gone" || gone.ErrorCode != kerr.KafkaStorageError.Code || gone.TotalBytes != -1 || len(gone.Topics) != 0 {
+	if gone := resp.Dirs[1]; len(resp.Dirs) != 2 || gone.Dir != "/gone" ||
+		gone.ErrorCode != kerr.KafkaStorageError.Code || gone.TotalBytes != -1 || len(gone.Topics) != 0 {
 		t.Fatalf("answered %+v", resp)
 	}
 	if d.Dir != "/data" || d.TotalBytes != 100 || d.UsableBytes != 40 || !d.IsCordoned || len(d.Topics) != 1 || len(d.Topics[0].Partitions) != 1 {
@@ -326,20 +332,23 @@ func TestDescribeQuorumAsksEveryNode(t *testing.T) {
 	req.Topics = append(req.Topics, m)
 	resp := ask[*kmsg.DescribeQuorumResponse](t, ts, req, 2)
 	p := resp.Topics[0].Partitions[0]
-	if p.ErrorCode != 0 || p.ErrorMessage == nil || p.LeaderID != 101 || p.LeaderEpoch != 7 || p.HighWatermark != 50 || len(p.CurrentVoters) != 3 || len(resp.Nodes) != 3 {
+	if p.ErrorCode != 0 || p.ErrorMessage == nil || p.LeaderID != 101 || p.LeaderEpoch != 7 ||
+		p.HighWatermark != 50 || len(p.CurrentVoters) != 3 || len(resp.Nodes) != 3 {
 		t.Fatalf("answered %+v", resp)
 	}
 	var ends []int64
 	for _, v := range p.CurrentVoters {
 		ends = append(ends, v.LogEndOffset)
 	}
-	if !slices.Equal(ends, []int64{50, 48, -1}) || p.CurrentVoters[0].LastCaughtUpTimestamp < 0 || p.CurrentVoters[1].LastCaughtUpTimestamp != -1 || p.CurrentVoters[1].ReplicaDirectoryID != uuid(2) {
+	if !slices.Equal(ends, []int64{50, 48, -1}) || p.CurrentVoters[0].LastCaughtUpTimestamp < 0 ||
+		p.CurrentVoters[1].LastCaughtUpTimestamp != -1 || p.CurrentVoters[1].ReplicaDirectoryID != uuid(2) {
 		t.Errorf("voters %+v", p.CurrentVoters)
 	}
 	if len(p.Observers) != 2 {
 		t.Fatalf("observers %+v", p.Observers)
 	}
-	if o := p.Observers[0]; o.ReplicaID != 1 || o.ReplicaDirectoryID != uuid(21) || o.LogEndOffset != 49 || o.LastFetchTimestamp != 5000 || o.LastCaughtUpTimestamp != 4000 {
+	if o := p.Observers[0]; o.ReplicaID != 1 || o.ReplicaDirectoryID != uuid(21) ||
+		o.LogEndOffset != 49 || o.LastFetchTimestamp != 5000 || o.LastCaughtUpTimestamp != 4000 {
 		t.Errorf("observer %+v", o)
 	}
 	if o := p.Observers[1]; o.ReplicaID != 2 || o.LogEndOffset != -1 || o.LastFetchTimestamp != -1 || o.LastCaughtUpTimestamp != -1 {
@@ -359,7 +368,9 @@ func TestClientQuotasAreAlteredAndFound(t *testing.T) {
 	e.Ops = []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1024}, {Key: "consumer_byte_rate", Remove: true}}
 	req.Entries = append(req.Entries, e)
 	ts.controller.reply = &controllerv1.AlterClientQuotasResponse{Entries: []*controllerv1.AlterQuotasResult{{
-		Entity: []*metadatav1.QuotaEntity{{Type: "user", Name: kmsg.StringPtr("alice")}}, Error: &controllerv1.Error{Code: controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, Message: "no"},
+		Entity: []*metadatav1.QuotaEntity{
+			{Type: "user", Name: kmsg.StringPtr("alice")},
+		}, Error: &controllerv1.Error{Code: controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, Message: "no"},
 	}}}
 	resp := ask[*kmsg.AlterClientQuotasResponse](t, ts, req, 1)
 	asked := ts.controller.asked.(*controllerv1.AlterClientQuotasRequest).GetEntries()[0]
@@ -372,7 +383,9 @@ func TestClientQuotasAreAlteredAndFound(t *testing.T) {
 	quota := func(value float64, parts ...*metadatav1.QuotaEntity) *metadatav1.Record {
 		return &metadatav1.Record{Kind: &metadatav1.Record_ClientQuota{ClientQuota: &metadatav1.ClientQuota{Entity: parts, Key: "producer_byte_rate", Value: &value}}}
 	}
-	alice, anyone, app := &metadatav1.QuotaEntity{Type: "user", Name: kmsg.StringPtr("alice")}, &metadatav1.QuotaEntity{Type: "user"}, &metadatav1.QuotaEntity{Type: "client-id", Name: kmsg.StringPtr("app")}
+	alice, anyone, app := &metadatav1.QuotaEntity{Type: "user", Name: kmsg.StringPtr("alice")}, &metadatav1.QuotaEntity{Type: "user"}, &metadatav1.QuotaEntity{
+		Type: "client-id", Name: kmsg.StringPtr("app"),
+	}
 	ts.setImage(fold(t, ts.image(), []*metadatav1.Record{quota(1, alice), quota(2, anyone), quota(3, alice, app)}))
 	for _, row := range []struct {
 		kind   string

@@ -90,7 +90,8 @@ func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 	defer cancel()
 	resp, err := a.server.config.Controller.CreateTopics(ctx, req)
 	if err != nil {
-		a.server.limited.Warn("cannot auto-create topics", "topics", len(req.Topics), "first_topic", req.Topics[0].Name, "error", err)
+		a.server.limited.Warn("cannot auto-create topics",
+			"topics", len(req.Topics), "first_topic", req.Topics[0].Name, "error", err)
 		return
 	}
 	a.server.awaitMetadata(ctx, resp.GetMetadataOffset())
@@ -101,7 +102,8 @@ func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 			a.mu.Unlock()
 		}
 		if e := t.GetError(); e != nil && e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
-			a.server.limited.Warn("controller rejected the auto-creation of a topic", "topic", t.GetName(), "error", a.refusalText(t.GetName(), e))
+			a.server.limited.Warn("controller rejected the auto-creation of a topic",
+				"topic", t.GetName(), "error", a.refusalText(t.GetName(), e))
 			if fsm.IsInternalTopic(t.GetName()) {
 				sleep.For(ctx, refusalPause)
 			}
@@ -188,7 +190,8 @@ func (a *autoCreator) refusalText(topic string, e *controllerv1.Error) string {
 	}
 	for b := range a.server.config.Image().Brokers() {
 		if !b.AcceptsReplicas() {
-			return e.GetMessage() + "; `skiff explain broker " + strconv.Itoa(int(b.ID)) + "` shows why that broker gets no replicas"
+			return e.GetMessage() + "; `skiff explain broker " +
+				strconv.Itoa(int(b.ID)) + "` shows why that broker gets no replicas"
 		}
 	}
 	key := "default.replication.factor"

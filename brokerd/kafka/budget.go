@@ -87,7 +87,8 @@ func (l *lease) growNow(n int64) bool {
 	return false
 }
 
-// growIfPlenty acquires n bytes only if that leaves half of the budget and half of the address's share free. It never waits.
+// growIfPlenty acquires n bytes only if that leaves half of the budget and half of the address's share free.
+// It never waits.
 func (l *lease) growIfPlenty(n int64) bool {
 	b := l.budget
 	b.mu.Lock()
@@ -112,7 +113,8 @@ func (b *budget) waitCount() (total uint64, waiting bool) {
 	return b.waits, len(b.waiting) > 0
 }
 
-// awaitContention returns true as soon as a lease has to wait, or false when done is closed. It checks at the given interval.
+// awaitContention returns true as soon as a lease has to wait, or false when done is closed.
+// It checks at the given interval.
 func (b *budget) awaitContention(interval time.Duration, done <-chan struct{}) bool {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()

@@ -39,7 +39,8 @@ type unsupportedError struct {
 
 // Error implements error.
 func (e *unsupportedError) Error() string {
-	return fmt.Sprintf("%s (key %d) version %d is not supported", kmsg.NameForKey(e.header.Key), e.header.Key, e.header.Version)
+	return fmt.Sprintf("%s (key %d) version %d is not supported",
+		kmsg.NameForKey(e.header.Key), e.header.Key, e.header.Version)
 }
 
 // conn is a client connection. One goroutine owns it, and reads and handles one request at a time, so batches are
@@ -121,8 +122,10 @@ func newConn(s *Server, nc net.Conn, listener string) *conn {
 	}
 	address := addressOf(nc.RemoteAddr())
 	return &conn{
-		server: s, nc: nc, listener: listener, number: s.accepted.Add(1), identity: identity{principal: anonymous}, security: s.secured[listener],
-		peer: nc.RemoteAddr().String(), address: address, origin: originOf(address), br: bufio.NewReaderSize(nc, readBufferBytes),
+		server: s, nc: nc, listener: listener, number: s.accepted.Add(1),
+		identity: identity{principal: anonymous}, security: s.secured[listener],
+		peer: nc.RemoteAddr().String(), address: address,
+		origin: originOf(address), br: bufio.NewReaderSize(nc, readBufferBytes),
 		sentAfter: time.Now(),
 	}
 }
@@ -208,7 +211,8 @@ func (c *conn) respond(req request, resp kmsg.Response) error {
 	if req.header.Key != kmsg.ApiVersions.Int16() {
 		c.resetOnClose(false)
 	}
-	// Do not use resp after the write. It is several times larger than its encoding, and a slow client would keep it alive.
+	// Do not use resp after the write.
+	// It is several times larger than its encoding, and a slow client would keep it alive.
 	return c.write(req, resp)
 }
 
@@ -297,7 +301,8 @@ func (c *conn) awaitRequest(idle time.Duration) error {
 		}
 		if !isTimeout(err) || len(c.pipeline.pending) == 0 {
 			if isTimeout(err) && c.requestsRead > 0 && idle < shortIdleTimeout && c.server.draining.Err() == nil {
-				c.refuse("connection closed after a short connections.max.idle.ms", "limit", idle, "fix", "raise connections.max.idle.ms")
+				c.refuse("connection closed after a short connections.max.idle.ms",
+					"limit", idle, "fix", "raise connections.max.idle.ms")
 			}
 			return readError(err)
 		}
@@ -393,7 +398,8 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 		c.usage.addHandlerTime(req.api.api, took)
 	}()
 	return req.api.serve(ctx, c.server, &call{
-		header: req.header, listener: c.listener, peer: c.peer, server: c.server, appliedOffset: c.appliedOffset, frame: req.frame, items: items, conn: c,
+		header: req.header, listener: c.listener, peer: c.peer, server: c.server,
+		appliedOffset: c.appliedOffset, frame: req.frame, items: items, conn: c,
 	}, body)
 }
 

@@ -15,8 +15,9 @@ import (
 //
 // Kafka closes a connection at its first request if the client lacks SASL. So franz-go treats an end of stream there as
 // a configuration error, and fails all buffered records. It retries after a reset. A new connection therefore ends with
-// a reset if the broker stops before its first response, not counting ApiVersions. The option is set in advance, so that
-// it also works when the process is killed. It is cleared before that response, because a reset discards unsent bytes.
+// a reset if the broker stops before its first response, not counting ApiVersions. The option is set in advance, so
+// that it also works when the process is killed.
+// It is cleared before that response, because a reset discards unsent bytes.
 func (c *conn) resetOnClose(reset bool) {
 	tcp, ok := c.nc.(*net.TCPConn)
 	if !ok || c.resets == reset {
@@ -73,7 +74,8 @@ func (c *conn) abandoned() bool {
 var discoveryKeys = []kmsg.Key{kmsg.Metadata, kmsg.FindCoordinator, kmsg.DescribeCluster}
 
 // checkOutdated ends a connection that asks for metadata while a hung disk blocks it. No error code makes clients ask
-// another broker, but a closed connection does. The first such request is served, because the client may have no other address.
+// another broker, but a closed connection does.
+// The first such request is served, because the client may have no other address.
 func (c *conn) checkOutdated(req request) error {
 	discovers := slices.Contains(discoveryKeys, kmsg.Key(req.header.Key))
 	again := discovers && c.discovered

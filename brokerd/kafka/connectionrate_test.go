@@ -37,7 +37,8 @@ func TestConnectionAboveItsIPQuotaIsHeldAndClosed(t *testing.T) {
 			if n := ts.servedConnections(t, 21, written, "PLAINTEXT"); n != 20 || time.Since(begun) != time.Second/2 {
 				t.Errorf("%s: served %d of 21 connections in %s, want 20 in 0.5 s", written, n, time.Since(begun))
 			}
-			if ts.servedConnections(t, 1, written, "PLAINTEXT") != 1 || ts.servedConnections(t, 25, "10.0.0.2", "PLAINTEXT") != 25 {
+			if ts.servedConnections(t, 1, written, "PLAINTEXT") != 1 ||
+				ts.servedConnections(t, 25, "10.0.0.2", "PLAINTEXT") != 25 {
 				t.Errorf("%s: the retry or another address was rejected", written)
 			}
 		})
@@ -65,7 +66,8 @@ func TestListenersAndAddressesHaveTheirOwnConnectionLimits(t *testing.T) {
 			c.Limits.ConnectionsPerAddressMax, c.Limits.ConnectionsByAddress = -1, map[netip.Addr]int{netip.MustParseAddr("10.0.0.1"): 5}
 			c.Limits.Listeners = map[string]ListenerLimits{"INSIDE": {ConnectionsMax: 2}}
 		})
-		got := [...]int{ts.servedConnections(t, 9, "10.0.0.2", "INSIDE"), ts.servedConnections(t, 9, "10.0.0.1", "INSIDE"), ts.servedConnections(t, 9, "10.0.0.1", "PLAINTEXT")}
+		got := [...]int{ts.servedConnections(t, 9, "10.0.0.2", "INSIDE"), ts.servedConnections(t, 9,
+			"10.0.0.1", "INSIDE"), ts.servedConnections(t, 9, "10.0.0.1", "PLAINTEXT")}
 		if want := [...]int{0, 2, 3}; got != want {
 			t.Errorf("served %v connections, want %v", got, want)
 		}

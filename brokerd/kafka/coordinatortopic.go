@@ -11,7 +11,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// CoordinatorTopic configures the creation of __consumer_offsets or __transaction_state. Zero values select the defaults.
+// CoordinatorTopic configures the creation of __consumer_offsets or __transaction_state.
+// Zero values select the defaults.
 type CoordinatorTopic struct {
 	// Partitions is the partition count. Default 50.
 	Partitions int32
@@ -76,9 +77,9 @@ func (s *Server) MissingInternalTopics(img *fsm.Image) (names []string) {
 // creatable returns the definition of the topic. Fenced brokers count toward the default replication factor, so that a
 // cluster that is still starting does not get a single replica.
 //
-// A lost record of __transaction_state could tear a transaction, so that topic survives a power failure of all replicas.
-// A partition of __consumer_offsets is flushed only when a transaction writes to it. Flushed offsets of other applications can
-// outlive their output, and they would skip input.
+// A lost record of __transaction_state could tear a transaction, so that topic survives a power failure of all
+// replicas. A partition of __consumer_offsets is flushed only when a transaction writes to it. Flushed offsets of other
+// applications can outlive their output, and they would skip input.
 func (t CoordinatorTopic) creatable(img *fsm.Image, name string) *controllerv1.CreatableTopic {
 	setDefault(&t.Partitions, coordinatorPartitionsDefault)
 	setDefault(&t.MinISR, coordinatorMinISRDefault)
@@ -96,7 +97,8 @@ func (t CoordinatorTopic) creatable(img *fsm.Image, name string) *controllerv1.C
 		t.Replicas, factor = CoordinatorReplicasDefault, min(img.NumBrokers(), CoordinatorReplicasDefault)
 	}
 	if factor < int(t.Replicas) {
-		configs = append(configs, &controllerv1.TopicConfig{Key: topicconfig.TargetReplicas, Value: proto.String(strconv.Itoa(int(t.Replicas)))})
+		configs = append(configs,
+			&controllerv1.TopicConfig{Key: topicconfig.TargetReplicas, Value: proto.String(strconv.Itoa(int(t.Replicas)))})
 	}
 	if name == fsm.TransactionsTopic {
 		configs = append(configs,

@@ -62,8 +62,8 @@ func (c *conn) decode(ctx context.Context, req request) (_ kmsg.Request, items i
 	return body, found.items, nil
 }
 
-// dropUnknownTags frees the tagged fields that kmsg does not know. They point into the frame, which a waiting request has
-// released. Only the requests between brokers need them, and the ListOffsets of package lag.
+// dropUnknownTags frees the tagged fields that kmsg does not know. They point into the frame, which a waiting request
+// has released. Only the requests between brokers need them, and the ListOffsets of package lag.
 func dropUnknownTags(v reflect.Value) {
 	switch kind := v.Kind(); {
 	case kind == reflect.Pointer:

@@ -11,14 +11,23 @@ import (
 
 func TestRequestsWithTooManyItemsAreRejected(t *testing.T) {
 	for name, req := range map[string]kmsg.Request{
-		"Produce topics":     &kmsg.ProduceRequest{Version: 9, Acks: 1, Topics: make([]kmsg.ProduceRequestTopic, requestItemsMax+1)},
-		"Produce partitions": &kmsg.ProduceRequest{Version: 3, Acks: 1, Topics: []kmsg.ProduceRequestTopic{{Partitions: make([]kmsg.ProduceRequestTopicPartition, requestItemsMax)}}},
-		"coordinator keys":   &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorType: 1, CoordinatorKeys: make([]string, requestItemsMax+1)},
-		"nested lists":       &kmsg.OffsetFetchRequest{Version: 7, Topics: []kmsg.OffsetFetchRequestTopic{{Partitions: make([]int32, requestItemsMax)}}},
-		"long string":        &kmsg.OffsetFetchRequest{Version: 7, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: strings.Repeat("x", 1<<20)}}},
+		"Produce topics": &kmsg.ProduceRequest{Version: 9, Acks: 1, Topics: make([]kmsg.ProduceRequestTopic, requestItemsMax+1)},
+		"Produce partitions": &kmsg.ProduceRequest{Version: 3, Acks: 1, Topics: []kmsg.ProduceRequestTopic{
+			{Partitions: make([]kmsg.ProduceRequestTopicPartition, requestItemsMax)},
+		}},
+		"coordinator keys": &kmsg.FindCoordinatorRequest{
+			Version: 4, CoordinatorType: 1, CoordinatorKeys: make([]string, requestItemsMax+1),
+		},
+		"nested lists": &kmsg.OffsetFetchRequest{
+			Version: 7, Topics: []kmsg.OffsetFetchRequestTopic{{Partitions: make([]int32, requestItemsMax)}},
+		},
+		"long string": &kmsg.OffsetFetchRequest{
+			Version: 7, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: strings.Repeat("x", 1<<20)}},
+		},
 	} {
 		c := newTestServer(t, nil).conn(t)
-		if _, err := c.Request(t.Context(), kmsg.NewPtrApiVersionsRequest()); err != nil { // lifts the limit on the first request
+		// lifts the limit on the first request
+		if _, err := c.Request(t.Context(), kmsg.NewPtrApiVersionsRequest()); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.Request(t.Context(), req); err == nil {
@@ -30,7 +39,9 @@ func TestRequestsWithTooManyItemsAreRejected(t *testing.T) {
 func TestDuplicatesDoNotMultiplyAResponse(t *testing.T) {
 	const n = 1000
 	ts := newTestServer(t, nil)
-	configs := &kmsg.DescribeConfigsRequest{Resources: slices.Repeat([]kmsg.DescribeConfigsRequestResource{{ResourceType: 2, ResourceName: "foo"}}, n)}
+	configs := &kmsg.DescribeConfigsRequest{
+		Resources: slices.Repeat([]kmsg.DescribeConfigsRequestResource{{ResourceType: 2, ResourceName: "foo"}}, n),
+	}
 	groups := &kmsg.DescribeGroupsRequest{Groups: make([]string, n)}
 	offsetGroups := &kmsg.OffsetFetchRequest{Groups: make([]kmsg.OffsetFetchRequestGroup, n)}
 	offsets := &kmsg.OffsetFetchRequest{Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "foo", Partitions: make([]int32, n)}}}
@@ -56,7 +67,9 @@ func TestALongGroupIDIsNotCopiedForThousandsOfOffsets(t *testing.T) {
 }
 
 func TestOneTopicIDUnderManyNamesIsDescribedOnce(t *testing.T) {
-	req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{TopicID: uuid(7), Topic: new("a")}, {TopicID: uuid(7), Topic: new("b")}}}
+	req := &kmsg.MetadataRequest{
+		Topics: []kmsg.MetadataRequestTopic{{TopicID: uuid(7), Topic: new("a")}, {TopicID: uuid(7), Topic: new("b")}},
+	}
 	if got := ask[*kmsg.MetadataResponse](t, newTestServer(t, nil), req, 12).Topics; len(got) != 1 {
 		t.Errorf("%d entries, want 1", len(got))
 	}

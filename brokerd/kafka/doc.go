@@ -15,14 +15,14 @@
 // # Adding an API
 //
 // Create a file named after the API key, with a comment that states the supported versions. Add its api variable to
-// allAPIs and a row to docs/reference/protocol.md. Give it a guard (guard.go), and a probe in test/compat/conformance. Record
-// differences from Kafka in docs/reference/divergence.md.
+// allAPIs and a row to docs/reference/protocol.md. Give it a guard (guard.go), and a probe in test/compat/conformance.
+// Record differences from Kafka in docs/reference/divergence.md.
 //
 // # Untrusted input
 //
 // The server checks a frame's size, key and version before it reads the body, and grows the buffer only as bytes
-// arrive. It counts a request's items and waits for their memory before it decodes them. [Limits] and decode.go hold the
-// bounds. An invalid request closes its own connection, and each kind of failure is logged at most once per second.
+// arrive. It counts a request's items and waits for their memory before it decodes them. [Limits] and decode.go hold
+// the bounds. An invalid request closes its own connection, and each kind of failure is logged at most once per second.
 //
 // On a listener with TLS or SASL, a connection authenticates before any other request is read; see identity.go.
 package kafka

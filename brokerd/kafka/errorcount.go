@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// errorCounts counts the error codes in the responses of one API. As in Kafka, a response counts once for each partition
-// or group that has an error. Only this broker chooses the codes, so their number is bounded.
+// errorCounts counts the error codes in the responses of one API. As in Kafka, a response counts once for each
+// partition or group that has an error. Only this broker chooses the codes, so their number is bounded.
 type errorCounts struct {
 	// mu guards byCode. A response without errors does not take it.
 	mu     sync.Mutex
@@ -60,7 +60,8 @@ func (c *errorCounts) observe(resp kmsg.Response) (failed bool) {
 	return failed
 }
 
-// errorVisitor receives an error code, the struct that has it, and the struct above that. At the top, they are the same.
+// errorVisitor receives an error code, the struct that has it, and the struct above that.
+// At the top, they are the same.
 type errorVisitor func(code int16, parent, item reflect.Value)
 
 // eachError visits the errors of a response. It does not allocate, and takes a few nanoseconds for each partition.

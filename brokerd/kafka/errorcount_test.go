@@ -15,7 +15,10 @@ func TestErrorsAreCountedAtEveryDepth(t *testing.T) {
 		{Partitions: []kmsg.FetchResponseTopicPartition{{ErrorCode: 30_000}, {ErrorCode: -1}}},
 	}}
 	counts.observe(resp)
-	if got, want := counts.byName(), map[string]int64{"INVALID_REQUEST": 1, "NOT_LEADER_OR_FOLLOWER": 2, "UNKNOWN_SERVER_ERROR": 2}; !maps.Equal(got, want) {
+	got, want := counts.byName(), map[string]int64{
+		"INVALID_REQUEST": 1, "NOT_LEADER_OR_FOLLOWER": 2, "UNKNOWN_SERVER_ERROR": 2,
+	}
+	if !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	if n := testing.AllocsPerRun(100, func() { counts.observe(resp) }); n != 0 {
@@ -29,7 +32,8 @@ func TestErrorsAreCountedAtEveryDepth(t *testing.T) {
 // The names are those of ApiKeys in Kafka 4.4, for every served API that franz-go spells differently.
 func TestAPIsHaveKafkasNames(t *testing.T) {
 	renamed := map[int16]string{
-		17: "SaslHandshake", 22: "InitProducerId", 29: "DescribeAcls", 30: "CreateAcls", 31: "DeleteAcls", 36: "SaslAuthenticate",
+		17: "SaslHandshake", 22: "InitProducerId", 29: "DescribeAcls",
+		30: "CreateAcls", 31: "DeleteAcls", 36: "SaslAuthenticate",
 		45: "AlterPartitionReassignments", 50: "DescribeUserScramCredentials", 51: "AlterUserScramCredentials",
 	}
 	for _, a := range allAPIs() {

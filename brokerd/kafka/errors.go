@@ -99,7 +99,8 @@ func (s *Server) code(err error) int16 {
 	if !known {
 		s.limited.Warn("request failed with UNKNOWN_SERVER_ERROR", "error", err)
 	}
-	if code == kerr.KafkaStorageError.Code || client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR {
+	if code == kerr.KafkaStorageError.Code ||
+		client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR {
 		s.limited.Warn("request failed", "error", err) // clientMessage hides the details
 	}
 	return code

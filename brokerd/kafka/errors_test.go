@@ -30,7 +30,9 @@ func TestEverySentinelHasACode(t *testing.T) {
 	for _, e := range errorCodes {
 		inTable[packageOf(e.err)]++
 	}
-	for pkg, dir := range map[string]string{"replica": "../replica", "partlog": "../partlog", "recordbatch": "../recordbatch", "client": "../../quorum/client"} {
+	for pkg, dir := range map[string]string{
+		"replica": "../replica", "partlog": "../partlog", "recordbatch": "../recordbatch", "client": "../../quorum/client",
+	} {
 		names := sentinels(t, dir)
 		if len(names) == 0 || len(names) != inTable[pkg] {
 			t.Errorf("%s has %d sentinels (%s), errors.go maps %d", pkg, len(names), strings.Join(names, ", "), inTable[pkg])
@@ -63,13 +65,17 @@ func packageOf(err error) string {
 // sentinelValues are the sentinels by package. TestEverySentinelHasACode fails when a package has one that is not here.
 var sentinelValues = map[string][]error{
 	"replica": {
-		replica.ErrUnknownPartition, replica.ErrNotLeaderOrFollower, replica.ErrFencedLeaderEpoch, replica.ErrUnknownLeaderEpoch,
-		replica.ErrNotEnoughReplicas, replica.ErrNotEnoughReplicasAfterAppend, replica.ErrRequestTimedOut, replica.ErrOffsetOutOfRange,
-		replica.ErrOffsetNotAvailable, replica.ErrNotDeletable, replica.ErrUnconfirmed, replica.ErrLeaderEpochNotAbove, replica.ErrStorage, replica.ErrNoSpace, replica.ErrUnreadable, replica.ErrClosed,
+		replica.ErrUnknownPartition, replica.ErrNotLeaderOrFollower,
+		replica.ErrFencedLeaderEpoch, replica.ErrUnknownLeaderEpoch,
+		replica.ErrNotEnoughReplicas, replica.ErrNotEnoughReplicasAfterAppend,
+		replica.ErrRequestTimedOut, replica.ErrOffsetOutOfRange,
+		replica.ErrOffsetNotAvailable, replica.ErrNotDeletable, replica.ErrUnconfirmed, replica.ErrLeaderEpochNotAbove,
+		replica.ErrStorage, replica.ErrNoSpace, replica.ErrUnreadable, replica.ErrClosed,
 	},
 	"partlog": {
 		partlog.ErrCorruptBatch, partlog.ErrBatchTooLarge, partlog.ErrOutOfOrderSequence, partlog.ErrInvalidProducerEpoch,
-		partlog.ErrOffsetOutOfRange, partlog.ErrNonContiguous, partlog.ErrLeaderEpoch, partlog.ErrStorage, partlog.ErrNoSpace, partlog.ErrClosed,
+		partlog.ErrOffsetOutOfRange, partlog.ErrNonContiguous, partlog.ErrLeaderEpoch,
+		partlog.ErrStorage, partlog.ErrNoSpace, partlog.ErrClosed,
 		partlog.ErrIdentity, partlog.ErrUnsupportedVersion, partlog.ErrUnverified, partlog.ErrStaleVerification,
 		partlog.ErrInvalidTxnState, partlog.ErrTooManyTransactions, partlog.ErrCoordinatorFenced,
 	},
@@ -163,7 +169,8 @@ func TestTLSAndHTTPClientsAreNamedInTheLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		if log := strings.Join(ts.logged.all(), ""); !strings.Contains(log, "uses TLS") || !strings.Contains(log, "uses HTTP") {
+		log := strings.Join(ts.logged.all(), "")
+		if !strings.Contains(log, "uses TLS") || !strings.Contains(log, "uses HTTP") {
 			t.Errorf("logged:\n%s", log)
 		}
 	})

@@ -35,7 +35,9 @@ func TestFeaturesOfTheCluster(t *testing.T) {
 			"finalized group.version 1 to 1\nfinalized eligible.leader.replicas.version 1 to 1\n"
 	)
 	epoch := fmt.Sprint("epoch ", ts.image().AppliedOffset())
-	for version, want := range map[int16]string{2: "epoch -1", 3: always + finalized + epoch, 4: always + derived + elr + finalized + epoch} {
+	for version, want := range map[int16]string{
+		2: "epoch -1", 3: always + finalized + epoch, 4: always + derived + elr + finalized + epoch,
+	} {
 		if got := featuresOf(t, ts, version); got != want {
 			t.Errorf("version %d:\n%s\nwant\n%s", version, got, want)
 		}

@@ -25,7 +25,8 @@ const testResponseBudget = 8 << 20
 func newServerWithLogs(t *testing.T, changes ...func(*Config)) (ts *testServer, batches [][]byte) {
 	t.Helper()
 	m, err := replica.Open(replica.Config{
-		NodeID: 1, Directories: []replica.Directory{{ID: uuid(0xd1), Path: t.TempDir()}}, BrokerEpoch: func() int64 { return 1 },
+		NodeID: 1, Directories: []replica.Directory{{ID: uuid(0xd1), Path: t.TempDir()}},
+		BrokerEpoch: func() int64 { return 1 },
 	})
 	if err != nil {
 		t.Fatal(err)

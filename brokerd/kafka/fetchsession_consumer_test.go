@@ -29,7 +29,8 @@ type sessionClient struct {
 	last      *kmsg.FetchResponse
 }
 
-// inSessionVersions runs test with the last version that has topic names, and with the newest one. See newServerWithLogs.
+// inSessionVersions runs test with the last version that has topic names, and with the newest one.
+// See newServerWithLogs.
 func inSessionVersions(t *testing.T, test func(ts *testServer, c *sessionClient), changes ...func(*Config)) {
 	t.Helper()
 	for _, version := range []int16{topicIDFetchVersion - 1, wire.ReplicaFetchVersion} {
@@ -112,7 +113,8 @@ func (ts *testServer) applyImage(img *fsm.Image) {
 func (ts *testServer) appendValue(t *testing.T, topic byte, partition int32, value string) []byte {
 	t.Helper()
 	batch := batchOf(t, recordbatch.BuildOptions{}, value)
-	if _, err := ts.manager().Append(fsm.PartitionID{Topic: uuid(topic), Partition: partition}, batch, replica.AppendOptions{LeaderEpoch: -1}); err != nil {
+	if _, err := ts.manager().Append(fsm.PartitionID{Topic: uuid(topic), Partition: partition},
+		batch, replica.AppendOptions{LeaderEpoch: -1}); err != nil {
 		t.Fatal(err)
 	}
 	return batch
@@ -188,11 +190,13 @@ func TestAConsumerSessionNamesTheNewLeader(t *testing.T) {
 		at := bigAt(1, 0)
 		at.Partitions[0].CurrentLeaderEpoch = 0
 		c.want("the full fetch", c.request(at), "big-1: offsets")
-		ts.applyImage(fold(c.t, ts.image(), []*metadatav1.Record{{Kind: &metadatav1.Record_PartitionChange{PartitionChange: &metadatav1.PartitionChange{
-			TopicId: uuid(9).Bytes(), PartitionId: 1, Leader: new(int32(2)), Isr: &metadatav1.BrokerIDs{Ids: []int32{2}},
-		}}}}))
+		ts.applyImage(fold(c.t,
+			ts.image(), []*metadatav1.Record{{Kind: &metadatav1.Record_PartitionChange{PartitionChange: &metadatav1.PartitionChange{
+				TopicId: uuid(9).Bytes(), PartitionId: 1, Leader: new(int32(2)), Isr: &metadatav1.BrokerIDs{Ids: []int32{2}},
+			}}}}))
 		c.want("another leader", c.request(), "big-1: FENCED_LEADER_EPOCH")
-		if hint := c.last.Topics[0].Partitions[0].CurrentLeader; c.version >= fetchHintsVersion && (hint.LeaderID != 2 || len(c.last.Brokers) != 1) {
+		hint := c.last.Topics[0].Partitions[0].CurrentLeader
+		if c.version >= fetchHintsVersion && (hint.LeaderID != 2 || len(c.last.Brokers) != 1) {
 			c.t.Errorf("the hint is %+v with the brokers %+v", hint, c.last.Brokers)
 		}
 	})
@@ -253,7 +257,8 @@ func TestConsumerSessionsStayWithinTheirBudget(t *testing.T) {
 			c.want("forgotten partitions make room", req, "big-1: offsets")
 		}
 		c.want("the session outgrows the budget", c.request(bigAt(0, 5), bigAt(2, 0)), "FETCH_SESSION_ID_NOT_FOUND")
-		if other.want("with room", other.request(bigAt(0, 4)), "big-0: records"); other.id == 0 || ts.refused("no memory for a fetch session") != 2 {
+		if other.want("with room", other.request(bigAt(0, 4)), "big-0: records"); other.id == 0 ||
+			ts.refused("no memory for a fetch session") != 2 {
 			c.t.Errorf("session id %d after %d refusals", other.id, ts.refused("no memory for a fetch session"))
 		}
 	})

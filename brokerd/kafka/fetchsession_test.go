@@ -44,7 +44,8 @@ func TestAFetchSessionBelongsToOneFollowerAndConnection(t *testing.T) {
 			}
 			resp := got.(*kmsg.FetchResponse)
 			if kerr.TypedErrorForCode(resp.ErrorCode) != step.want || resp.SessionID != step.session {
-				t.Fatalf("%s: error %d, session %d; want %v, session %d", step.name, resp.ErrorCode, resp.SessionID, step.want, step.session)
+				t.Fatalf("%s: error %d, session %d; want %v, session %d",
+					step.name, resp.ErrorCode, resp.SessionID, step.want, step.session)
 			}
 			if step.want == nil && len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
 				t.Errorf("%s: no records", step.name)

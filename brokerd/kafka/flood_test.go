@@ -39,7 +39,8 @@ func TestStalledRequestsYieldTheirMemory(t *testing.T) {
 			}
 			synctest.Wait()
 			begun := time.Now()
-			ask[*kmsg.ProduceResponse](t, ts, produceTo("foo", 0, 1, batchOf(t, recordbatch.BuildOptions{}, strings.Repeat("x", 1<<19))), 9)
+			ask[*kmsg.ProduceResponse](t, ts,
+				produceTo("foo", 0, 1, batchOf(t, recordbatch.BuildOptions{}, strings.Repeat("x", 1<<19))), 9)
 			if waited := time.Since(begun); waited >= paceWindow {
 				t.Errorf("%s: a producer waited for %s", name, waited)
 			}
@@ -77,7 +78,8 @@ func TestOneAddressCannotUseAllConnections(t *testing.T) {
 	for range 32 {
 		ts.pipeFrom(1)
 	}
-	if _, err := wire.NewConn(ts.pipeFrom(2), wire.Options{}).Request(t.Context(), kmsg.NewPtrApiVersionsRequest()); err != nil {
+	_, err := wire.NewConn(ts.pipeFrom(2), wire.Options{}).Request(t.Context(), kmsg.NewPtrApiVersionsRequest())
+	if err != nil {
 		t.Fatal(err)
 	}
 }

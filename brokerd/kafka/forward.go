@@ -81,7 +81,8 @@ func adminTimeout(timeoutMillis int32) time.Duration {
 // timeout is only logged, because the change has succeeded anyway.
 func (s *Server) awaitMetadata(ctx context.Context, metadataOffset int64) {
 	if err := s.config.Await(ctx, metadataOffset); err != nil {
-		s.limited.Warn("responding before this broker has applied the metadata change", "metadata_offset", metadataOffset, "error", err)
+		s.limited.Warn("responding before this broker has applied the metadata change",
+			"metadata_offset", metadataOffset, "error", err)
 	}
 }
 

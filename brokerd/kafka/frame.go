@@ -17,8 +17,8 @@ const (
 	frameGrowth, largeFrameGrowth = 16, 4
 	// freeFrameBytes is the largest request that bypasses the budget, so that small requests never wait for large ones.
 	freeFrameBytes = wire.FirstChunkBytes
-	// clientTimeoutMax is the longest default request timeout of the common clients (librdkafka). A client has this long for
-	// each paceBytes of a request, so a slow link that works with Kafka works here.
+	// clientTimeoutMax is the longest default request timeout of the common clients (librdkafka). A client has this
+	// long for each paceBytes of a request, so a slow link that works with Kafka works here.
 	clientTimeoutMax = time.Minute
 	// While others wait for memory, a peer must read paceBytes of a response within each paceWindow.
 	paceWindow = 10 * time.Second
@@ -28,8 +28,8 @@ const (
 	slackMin, slackMax = 100 * time.Millisecond, time.Second
 )
 
-// frame holds the bytes of one request that follow the client id, and accounts for the request's memory. The connection's
-// goroutine owns it, or the goroutine of a pipelined response.
+// frame holds the bytes of one request that follow the client id, and accounts for the request's memory. The
+// connection's goroutine owns it, or the goroutine of a pipelined response.
 type frame struct {
 	bytes []byte
 	// budget is the request's lane, and origin its client's key in it.

@@ -103,7 +103,10 @@ func TestKafkaGoProducesAndConsumes(t *testing.T) {
 	if err := conn.CreateTopics(kafkago.TopicConfig{Topic: "made", NumPartitions: 1, ReplicationFactor: 1}); err != nil {
 		t.Fatal(err)
 	}
-	w := &kafkago.Writer{Addr: kafkago.TCP(address), Topic: "made", RequiredAcks: kafkago.RequireAll, Compression: kafkago.Snappy, BatchTimeout: 5 * time.Millisecond}
+	w := &kafkago.Writer{
+		Addr: kafkago.TCP(address), Topic: "made", RequiredAcks: kafkago.RequireAll,
+		Compression: kafkago.Snappy, BatchTimeout: 5 * time.Millisecond,
+	}
 	defer w.Close()
 	var messages []kafkago.Message
 	for i := range foreignRecords {

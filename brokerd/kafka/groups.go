@@ -72,7 +72,8 @@ func keysTooLarge(group string, req kmsg.Request, items int) bool {
 // requiresGroupID reports whether Kafka rejects an empty group id for this request type.
 func requiresGroupID(req kmsg.Request) bool {
 	switch req.(type) {
-	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest, *kmsg.HeartbeatRequest, *kmsg.LeaveGroupRequest, *kmsg.OffsetDeleteRequest,
+	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest,
+		*kmsg.HeartbeatRequest, *kmsg.LeaveGroupRequest, *kmsg.OffsetDeleteRequest,
 		*state.TxnCommit, *kmsg.ConsumerGroupDescribeRequest:
 		return true
 	default:

@@ -125,7 +125,8 @@ func (r *saramaReader) ConsumeClaim(session sarama.ConsumerGroupSession, claim s
 
 func readAsKafkaGo(t *testing.T, ctx context.Context, address, group string, n int) (values []string) {
 	reader := kafkago.NewReader(kafkago.ReaderConfig{
-		Brokers: []string{address}, GroupID: group, Topic: "orders", StartOffset: kafkago.FirstOffset, MaxWait: 100 * time.Millisecond,
+		Brokers: []string{address}, GroupID: group, Topic: "orders",
+		StartOffset: kafkago.FirstOffset, MaxWait: 100 * time.Millisecond,
 	})
 	for range n {
 		message, err := reader.FetchMessage(ctx)
@@ -146,7 +147,8 @@ func readAsKafkaGo(t *testing.T, ctx context.Context, address, group string, n i
 func TestFindCoordinator(t *testing.T) {
 	eachVersion(t, findCoordinatorAPI.served, func(t *testing.T, version int16) {
 		ts := newTestServer(t, nil)
-		ts.setImage(withTopic(t, ts.image(), fsm.OffsetsTopic, 9, testPartition{replicas: []int32{1, 2}, isr: []int32{1, 2}, leader: 2}))
+		ts.setImage(withTopic(t, ts.image(), fsm.OffsetsTopic, 9,
+			testPartition{replicas: []int32{1, 2}, isr: []int32{1, 2}, leader: 2}))
 		for kind, want := range map[int8]*kerr.Error{0: nil, 1: kerr.CoordinatorNotAvailable, 2: kerr.InvalidRequest} {
 			if version == 0 && kind != 0 {
 				continue // version 0 asks for groups only
@@ -185,7 +187,8 @@ func TestTheFirstFindCoordinatorSucceeds(t *testing.T) {
 // A re-created topic has no committed offsets, and commits to an unknown topic fail, in every version.
 func TestOffsetsBelongToATopicID(t *testing.T) {
 	ts := newTestServer(t, nil)
-	ts.setImage(withTopic(t, ts.image(), fsm.OffsetsTopic, 9, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
+	ts.setImage(withTopic(t, ts.image(), fsm.OffsetsTopic, 9,
+		testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
 	offset := int64(0)
 	eachVersion(t, offsetCommitAPI.served, func(t *testing.T, version int16) {
 		offset++
@@ -206,15 +209,18 @@ func TestOffsetsBelongToATopicID(t *testing.T) {
 		if version >= offsetTopicIDVersion {
 			name, missing = "", kerr.UnknownTopicID
 		}
-		if known, unknown := resp.Topics[0], resp.Topics[1]; known.Partitions[0].ErrorCode != 0 || unknown.Topic != name || unknown.Partitions[0].ErrorCode != missing.Code ||
-			len(known.Partitions) != 2 || known.Partitions[1].Partition != 2 || known.Partitions[1].ErrorCode != kerr.UnknownTopicOrPartition.Code {
+		known, unknown := resp.Topics[0], resp.Topics[1]
+		if known.Partitions[0].ErrorCode != 0 || unknown.Topic != name || unknown.Partitions[0].ErrorCode != missing.Code ||
+			len(known.Partitions) != 2 || known.Partitions[1].Partition != 2 ||
+			known.Partitions[1].ErrorCode != kerr.UnknownTopicOrPartition.Code {
 			t.Errorf("%+v", resp)
 		}
 		checkOffsets(t, ts, offset)
 	})
-	deleted := ask[*kmsg.OffsetDeleteResponse](t, ts, &kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{
-		{Topic: "foo", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 2}, {Partition: 0}}},
-	}}, 0)
+	deleted := ask[*kmsg.OffsetDeleteResponse](t,
+		ts, &kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{
+			{Topic: "foo", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 2}, {Partition: 0}}},
+		}}, 0)
 	if got := fmt.Sprint(deleted.Topics); got != "[{foo [{0 0} {2 3}]}]" {
 		t.Errorf("OffsetDelete of a partition that the topic lacks: %s", got)
 	}
@@ -237,7 +243,9 @@ func checkOffsets(t *testing.T, ts *testServer, want int64) {
 			req.Group, req.Groups = "g", []kmsg.OffsetFetchRequestGroup{{Group: "g"}}
 			if !all {
 				req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: "foo", Partitions: []int32{1}}}
-				req.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{{Topic: "foo", TopicID: topicID(ts.image(), "foo"), Partitions: []int32{1}}}
+				req.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{
+					{Topic: "foo", TopicID: topicID(ts.image(), "foo"), Partitions: []int32{1}},
+				}
 			}
 			resp := ask[*kmsg.OffsetFetchResponse](t, ts, req, version)
 			got := int64(-1)

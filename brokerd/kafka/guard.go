@@ -67,7 +67,8 @@ func (a *api) serve(ctx context.Context, s *Server, c *call, req kmsg.Request) (
 		c.frame.subject.dryRun = fieldText(reflect.ValueOf(req).Elem(), "ValidateOnly") == "true"
 	}
 	if s.config.Authorizer != nil {
-		c.rights = s.config.Authorizer.Rights(authorizer.Client{Principal: c.conn.principal, Address: c.conn.address}, kmsg.NameForKey(a.key))
+		c.rights = s.config.Authorizer.Rights(authorizer.Client{Principal: c.conn.principal, Address: c.conn.address},
+			kmsg.NameForKey(a.key))
 		defer func() { c.frame.subject.denial = c.rights.Denial }()
 	}
 	if a.guard.cluster != 0 && !c.rights.Authorize(a.guard.cluster, authorizer.Cluster()) {
@@ -97,7 +98,8 @@ func (c *call) authorizeGroup(id string) bool {
 
 // authorizeCreate checks that the client may create a topic, explicitly or by auto-creation.
 func (c *call) authorizeCreate(name string) bool {
-	return c.rights.Has(authorizer.Create, authorizer.Cluster()) || c.rights.Authorize(authorizer.Create, authorizer.Topic(name))
+	return c.rights.Has(authorizer.Create, authorizer.Cluster()) ||
+		c.rights.Authorize(authorizer.Create, authorizer.Topic(name))
 }
 
 // authorizeConfigs checks an operation on a config resource. It returns an error code and a message, or 0.
@@ -116,20 +118,21 @@ func (c *call) authorizeConfigs(op authorizer.Operation, kind kmsg.ConfigResourc
 	return denial.Code, notAuthorized
 }
 
-// hasClusterAction reports whether the client may act as a broker. The certificate of a registered broker replaces the ACL,
-// so that replication works before the first ACL exists.
+// hasClusterAction reports whether the client may act as a broker. The certificate of a registered broker replaces the
+// ACL, so that replication works before the first ACL exists.
 func (c *call) hasClusterAction() bool {
 	return c.isRegisteredBroker() || c.rights.Has(authorizer.ClusterAction, authorizer.Cluster())
 }
 
-// authorizeBroker checks that a request which only brokers send comes from one, by the rules of a follower's Fetch. A forged
-// marker or verification could end or begin the transaction of another client.
+// authorizeBroker checks that a request which only brokers send comes from one, by the rules of a follower's Fetch. A
+// forged marker or verification could end or begin the transaction of another client.
 func (c *call) authorizeBroker() bool {
 	switch s := c.server; {
 	case !c.hasClusterAction() && !c.rights.Authorize(authorizer.ClusterAction, authorizer.Cluster()): // logs the denial
 		return false
 	case !slices.Contains(s.config.FollowerListeners, c.listener):
-		s.limited.Warn("request of a broker rejected on a client listener", "request", kmsg.NameForKey(c.header.Key), "client", c.peer, "listener", c.listener,
+		s.limited.Warn("request of a broker rejected on a client listener",
+			"request", kmsg.NameForKey(c.header.Key), "client", c.peer, "listener", c.listener,
 			"fix", "use the same inter.broker.listener.name on all brokers, or add the listener to follower.listeners")
 		return false
 	case !c.certifiedAsBroker(principal.AnyID):

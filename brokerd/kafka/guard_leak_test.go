@@ -65,14 +65,18 @@ func serversWithAndWithoutFoo(t *testing.T) (with, without *testServer) {
 		c.Controller = struct{ Controller }{}
 	}
 	with, without = newTestServer(t, configure), newTestServer(t, configure)
-	with.setImage(withTopic(t, with.image(), fsm.OffsetsTopic, 8, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
+	with.setImage(withTopic(t, with.image(), fsm.OffsetsTopic, 8,
+		testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
 	key := make([]byte, 32)
 	with.applyRecords(t, &metadatav1.Record{Kind: &metadatav1.Record_UserScramCredential{UserScramCredential: &metadatav1.UserScramCredential{
 		Name: "foo", Mechanism: int32(fsm.ScramSHA256), Iterations: 4096, Salt: key, StoredKey: key, ServerKey: key,
 	}}})
-	revokeGroup, revokeTopic := with.allow(t, authorizer.Read, authorizer.Group("foo")), with.allow(t, authorizer.Read, authorizer.Topic("foo"))
+	revokeGroup, revokeTopic := with.allow(t, authorizer.Read,
+		authorizer.Group("foo")), with.allow(t, authorizer.Read, authorizer.Topic("foo"))
 	synctest.Wait() // the coordinator has loaded its partition
-	commit := &kmsg.OffsetCommitRequest{Group: "foo", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "foo", Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, 1)}}}
+	commit := &kmsg.OffsetCommitRequest{Group: "foo", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
+		{Topic: "foo", Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, 1)},
+	}}
 	if resp := ask[*kmsg.OffsetCommitResponse](t, with, commit, 8); resp.Topics[0].Partitions[0].ErrorCode != 0 {
 		t.Fatalf("create the group: %+v", resp)
 	}
@@ -114,7 +118,8 @@ func TestUserWithoutRightsCannotTellWhatExists(t *testing.T) {
 			t.Error(leak)
 		}
 		// A right on the group reveals nothing about the topics that it reads.
-		without.setImage(withTopic(t, without.image(), fsm.OffsetsTopic, 8, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
+		without.setImage(withTopic(t, without.image(), fsm.OffsetsTopic, 8,
+			testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
 		with.allow(t, authorizer.All, authorizer.Group("*"))
 		without.allow(t, authorizer.All, authorizer.Group("*"))
 		synctest.Wait()

@@ -43,7 +43,10 @@ func (ts *testServer) applyRecords(t *testing.T, records ...*metadatav1.Record) 
 func (ts *testServer) allow(t *testing.T, op authorizer.Operation, r authorizer.Resource) (revoke func()) {
 	t.Helper()
 	id := uuid(byte(ts.image().NextOffset()))
-	acl := fsm.ACL{ID: id, ResourceType: int32(r.Type), ResourceName: r.Name, PatternType: 3, Principal: anonymous, Host: "*", Operation: int32(op), Permission: 3}
+	acl := fsm.ACL{
+		ID: id, ResourceType: int32(r.Type), ResourceName: r.Name, PatternType: 3,
+		Principal: anonymous, Host: "*", Operation: int32(op), Permission: 3,
+	}
 	ts.applyRecords(t, &metadatav1.Record{Kind: &metadatav1.Record_AccessControlEntry{AccessControlEntry: acl.Record()}})
 	return func() {
 		ts.applyRecords(t, &metadatav1.Record{Kind: &metadatav1.Record_RemoveAccessControlEntry{
@@ -67,7 +70,9 @@ func TestEveryAPIHasAGuard(t *testing.T) {
 func fetchFoo(follower int32) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.ReplicaState.ID, req.ReplicaState.Epoch = 17, follower, 1
-	req.Topics = []kmsg.FetchRequestTopic{{TopicID: uuid(7), Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}}}
+	req.Topics = []kmsg.FetchRequestTopic{
+		{TopicID: uuid(7), Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}},
+	}
 	return req
 }
 
@@ -120,8 +125,11 @@ func TestAutoCreationNeedsCreate(t *testing.T) {
 	}
 	ts.allow(t, authorizer.Write, authorizer.Topic("*"))
 	ts.allow(t, authorizer.Create, authorizer.Topic("b"))
-	req := &kmsg.MetadataRequest{AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("a")}, {Topic: kmsg.StringPtr("b")}}}
-	if resp := ask[*kmsg.MetadataResponse](t, ts, req, 12); resp.Topics[0].ErrorCode != kerr.TopicAuthorizationFailed.Code {
+	req := &kmsg.MetadataRequest{AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{
+		{Topic: kmsg.StringPtr("a")}, {Topic: kmsg.StringPtr("b")},
+	}}
+	resp := ask[*kmsg.MetadataResponse](t, ts, req, 12)
+	if resp.Topics[0].ErrorCode != kerr.TopicAuthorizationFailed.Code {
 		t.Errorf("topic a: %+v", resp.Topics[0])
 	}
 	if got := <-created; len(got.Topics) != 1 || got.Topics[0].Name != "b" || got.Context.Cause.Principal != anonymous {

@@ -55,7 +55,8 @@ type AuthenticationStats struct {
 	Succeeded, Renewed int64
 	// Failed counts failed TLS handshakes and SASL logins. It excludes clients that only disconnected.
 	Failed int64
-	// Expired and Revoked count the connections that were closed because their session ended or their credential was removed.
+	// Expired and Revoked count the connections that were closed because their session ended or their credential was
+	// removed.
 	Expired, Revoked int64
 }
 
@@ -82,7 +83,8 @@ func (s *Server) authenticationStats() map[string]AuthenticationStats {
 	stats := make(map[string]AuthenticationStats, len(s.secured))
 	for name, l := range s.secured {
 		stats[name] = AuthenticationStats{
-			Succeeded: l.succeeded.Load(), Renewed: l.renewed.Load(), Failed: l.failed.Load(), Expired: l.expired.Load(), Revoked: l.revoked.Load(),
+			Succeeded: l.succeeded.Load(), Renewed: l.renewed.Load(),
+			Failed: l.failed.Load(), Expired: l.expired.Load(), Revoked: l.revoked.Load(),
 		}
 	}
 	return stats
@@ -100,7 +102,8 @@ func (c *conn) beginAuthentication() {
 		_ = c.nc.Close() // its goroutine sees the error
 	})
 	if oldest := s.authenticating.Add(c.nc, c.listener == s.config.ProtectedListener); oldest != nil {
-		s.limited.Warn("connection closed: too many connections have not authenticated", "client", oldest.RemoteAddr().String())
+		s.limited.Warn("connection closed: too many connections have not authenticated",
+			"client", oldest.RemoteAddr().String())
 		_ = oldest.Close() // its goroutine sees the error of its next read
 	}
 }
@@ -158,7 +161,8 @@ func (c *call) certifiedAsBroker(id int32) bool {
 	if err != nil {
 		// The event omits the claimed id. Otherwise a client could cause a new log line with each id.
 		c.server.audit.Denied(access.Event{
-			Client: authorizer.Client{Principal: conn.principal, Address: conn.address}, Request: kmsg.NameForKey(c.header.Key), Reason: access.ReasonWrongNode,
+			Client:  authorizer.Client{Principal: conn.principal, Address: conn.address},
+			Request: kmsg.NameForKey(c.header.Key), Reason: access.ReasonWrongNode,
 		})
 	}
 	return err == nil

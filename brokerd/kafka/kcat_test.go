@@ -51,7 +51,8 @@ func tryKcat(t *testing.T, address, stdin string, args ...string) (out, said str
 // librdkafka before 2.11 sends uncompressed records, without failing, unless Produce version 0 is advertised.
 func TestKcatCompresses(t *testing.T) {
 	codecs := map[string]recordbatch.Codec{
-		"none": recordbatch.CodecNone, "gzip": recordbatch.CodecGzip, "snappy": recordbatch.CodecSnappy, "lz4": recordbatch.CodecLZ4, "zstd": recordbatch.CodecZstd,
+		"none": recordbatch.CodecNone, "gzip": recordbatch.CodecGzip,
+		"snappy": recordbatch.CodecSnappy, "lz4": recordbatch.CodecLZ4, "zstd": recordbatch.CodecZstd,
 	}
 	var lines strings.Builder
 	for i := range 200 {
@@ -80,7 +81,8 @@ func TestKcatCompresses(t *testing.T) {
 func TestKcatListsAndQueries(t *testing.T) {
 	ts, address := singleBroker(t, func(c *Config) { c.AutoCreateTopics = true })
 	ts.createHere(t, &controllerv1.CreatableTopic{Name: "made", NumPartitions: 2})
-	if out := kcat(t, address, "", "-L"); !strings.Contains(out, "broker 1 at "+address) || !strings.Contains(out, `topic "made" with 2 partitions`) {
+	if out := kcat(t, address, "", "-L"); !strings.Contains(out, "broker 1 at "+address) ||
+		!strings.Contains(out, `topic "made" with 2 partitions`) {
 		t.Fatal(out)
 	}
 	kcat(t, address, "a\nb\n", "-P", "-t", "auto", "-X", "enable.idempotence=true")

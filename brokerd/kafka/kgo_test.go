@@ -32,7 +32,8 @@ func singleBroker(t *testing.T, change func(*Config)) (*testServer, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ts.setImage(withBrokers(t, emptyImage(t), testBroker{id: 1, listeners: []*metadatav1.Listener{listenerAt("PLAINTEXT", host, uint32(port))}}))
+	ts.setImage(withBrokers(t, emptyImage(t),
+		testBroker{id: 1, listeners: []*metadatav1.Listener{listenerAt("PLAINTEXT", host, uint32(port))}}))
 	next := int64(1000)
 	ts.controller.reserve = func(context.Context, *controllerv1.ReserveProducerIDsRequest) (*controllerv1.ReserveProducerIDsResponse, error) {
 		next += 1000
@@ -64,7 +65,9 @@ func singleBroker(t *testing.T, change func(*Config)) (*testServer, string) {
 func (ts *testServer) createHere(t *testing.T, topic *controllerv1.CreatableTopic) *controllerv1.CreateTopicResult {
 	img := ts.image()
 	if _, exists := img.TopicByName(topic.GetName()); exists {
-		return &controllerv1.CreateTopicResult{Name: topic.GetName(), Error: &controllerv1.Error{Code: controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS}}
+		return &controllerv1.CreateTopicResult{
+			Name: topic.GetName(), Error: &controllerv1.Error{Code: controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS},
+		}
 	}
 	partitions := make([]testPartition, max(topic.GetNumPartitions(), 1))
 	for i := range partitions {
@@ -72,13 +75,19 @@ func (ts *testServer) createHere(t *testing.T, topic *controllerv1.CreatableTopi
 	}
 	id := byte(img.NextOffset())
 	ts.setImage(withTopic(t, img, topic.GetName(), id, partitions...))
-	return &controllerv1.CreateTopicResult{Name: topic.GetName(), TopicId: uuid(id).Bytes(), NumPartitions: int32(len(partitions)), ReplicationFactor: 1}
+	return &controllerv1.CreateTopicResult{
+		Name: topic.GetName(), TopicId: uuid(id).Bytes(), NumPartitions: int32(len(partitions)), ReplicationFactor: 1,
+	}
 }
 
 // kgoClient is a kgo client of the server.
 func kgoClient(t *testing.T, address string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(address), kgo.RequestRetries(20), kgo.MetadataMinAge(50 * time.Millisecond), kgo.RecordDeliveryTimeout(30 * time.Second)}, opts...)...)
+	cl, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(address), kgo.RequestRetries(20),
+		kgo.MetadataMinAge(50 * time.Millisecond), kgo.RecordDeliveryTimeout(30 * time.Second),
+	},
+		opts...)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,17 +99,21 @@ func kgoClient(t *testing.T, address string, opts ...kgo.Opt) *kgo.Client {
 // the records back.
 func TestKgoProducesAndConsumes(t *testing.T) {
 	codecs := map[string]kgo.CompressionCodec{
-		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(),
+		"snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	}
 	for name, codec := range codecs {
 		t.Run(name, func(t *testing.T) {
 			ts, address := singleBroker(t, func(c *Config) { c.AutoCreateTopics = true })
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			cl := kgoClient(t, address, kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(codec), kgo.ConsumeTopics("auto"))
+			cl := kgoClient(t, address, kgo.AllowAutoTopicCreation(),
+				kgo.ProducerBatchCompression(codec), kgo.ConsumeTopics("auto"))
 			const n = 500
 			for i := range n {
-				cl.Produce(ctx, &kgo.Record{Topic: "auto", Value: []byte(strings.Repeat("v", 50) + strconv.Itoa(i))}, func(r *kgo.Record, err error) {
+				cl.Produce(ctx, &kgo.Record{
+					Topic: "auto", Value: []byte(strings.Repeat("v", 50) + strconv.Itoa(i)),
+				}, func(r *kgo.Record, err error) {
 					if err != nil {
 						t.Errorf("record: %v", err)
 					}
@@ -142,7 +155,8 @@ func TestKadmAdministers(t *testing.T) {
 		t.Fatalf("created twice: %v", err)
 	}
 	topics, err := adm.ListTopics(ctx)
-	if err != nil || !topics.Has("made") || len(topics["made"].Partitions) != 3 || topics["made"].Partitions[2].Leader != 1 {
+	if err != nil || !topics.Has("made") || len(topics["made"].Partitions) != 3 ||
+		topics["made"].Partitions[2].Leader != 1 {
 		t.Fatalf("%+v, %v", topics, err)
 	}
 	offsets, err := adm.ListEndOffsets(ctx, "made")
@@ -200,7 +214,8 @@ func TestGarbageDoesNotDisturbAProducer(t *testing.T) {
 			if err != nil {
 				continue
 			}
-			garbage := [][]byte{frameOf(1<<31 - 1), []byte("GET / HTTP/1.1\r\n\r\n"), rawRequest(3, 9, 1, "c", []byte{1, 2, 3}), frameOf(5000, 0, 0, 0, 9)}
+			garbage := [][]byte{frameOf(1<<31 - 1), []byte("GET / HTTP/1.1\r\n\r\n"), rawRequest(3, 9, 1,
+				"c", []byte{1, 2, 3}), frameOf(5000, 0, 0, 0, 9)}
 			_, _ = c.Write(garbage[n%len(garbage)])
 			_ = c.Close()
 		}
@@ -228,8 +243,10 @@ func TestKgoSeesThatATopicWasCreatedAgain(t *testing.T) {
 	defer cancel()
 	topic := &controllerv1.CreatableTopic{Name: "t", NumPartitions: 1}
 	first := ts.createHere(t, topic)
-	consumer := kgoClient(t, address, kgo.ConsumeTopics("t"), kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour), kgo.KeepRetryableFetchErrors(), kgo.FetchMaxWait(10*time.Millisecond))
-	producer := kgoClient(t, address, kgo.DefaultProduceTopic("t"), kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour))
+	consumer := kgoClient(t, address, kgo.ConsumeTopics("t"), kgo.MetadataMinAge(time.Hour),
+		kgo.MetadataMaxAge(time.Hour), kgo.KeepRetryableFetchErrors(), kgo.FetchMaxWait(10*time.Millisecond))
+	producer := kgoClient(t, address, kgo.DefaultProduceTopic("t"),
+		kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour))
 	if err := producer.ProduceSync(ctx, kgo.StringRecord("old 0"), kgo.StringRecord("old 1")).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
@@ -242,7 +259,8 @@ func TestKgoSeesThatATopicWasCreatedAgain(t *testing.T) {
 	}
 	ts.setImage(withoutTopic(t, ts.image(), uuid(first.GetTopicId()[0])))
 	ts.createHere(t, topic)
-	if err := kgoClient(t, address, kgo.DefaultProduceTopic("t")).ProduceSync(ctx, kgo.StringRecord("new 0"), kgo.StringRecord("new 1"), kgo.StringRecord("new 2")).FirstErr(); err != nil {
+	if err := kgoClient(t, address, kgo.DefaultProduceTopic("t")).ProduceSync(ctx, kgo.StringRecord("new 0"),
+		kgo.StringRecord("new 1"), kgo.StringRecord("new 2")).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
 	if fetches := consumer.PollFetches(ctx); !errors.Is(fetches.Err(), kerr.UnknownTopicID) || fetches.NumRecords() != 0 {

@@ -22,14 +22,16 @@ type lanes struct {
 	produce *budget
 	// admin waits for the controller, which can take minutes.
 	admin *budget
-	// replication holds the fetches of followers, and large and small hold all remaining requests. Their waits are short, or
-	// end when memory is needed; see yieldMemory. A large frame also waits for its sender, who needs no right to be slow.
+	// replication holds the fetches of followers, and large and small hold all remaining requests. Their waits are
+	// short, or end when memory is needed; see yieldMemory.
+	// A large frame also waits for its sender, who needs no right to be slow.
 	replication, large, small *budget
 }
 
 func newLanes(total int64) lanes {
 	return lanes{
-		produce: newBudget(total / 2), admin: newBudget(total / 8), replication: newBudget(total / 8), large: newBudget(total / 8), small: newBudget(total / 8),
+		produce: newBudget(total / 2), admin: newBudget(total / 8),
+		replication: newBudget(total / 8), large: newBudget(total / 8), small: newBudget(total / 8),
 	}
 }
 
@@ -67,7 +69,8 @@ func (c *conn) isTransactionPeer(header wire.RequestHeader) bool {
 
 // isBetweenBrokers reports whether a request is of a kind that carries verifications or markers.
 func isBetweenBrokers(header wire.RequestHeader) bool {
-	return header.Key == kmsg.WriteTxnMarkers.Int16() || header.Key == kmsg.AddPartitionsToTxn.Int16() && header.Version >= verificationVersion
+	return header.Key == kmsg.WriteTxnMarkers.Int16() ||
+		header.Key == kmsg.AddPartitionsToTxn.Int16() && header.Version >= verificationVersion
 }
 
 // mayBeBroker reports whether the listener accepts the requests of brokers, and the client has the right to send them.
@@ -79,7 +82,8 @@ func (c *conn) mayBeBroker(header wire.RequestHeader) bool {
 	if c.isBroker || config.Authorizer == nil {
 		return true
 	}
-	rights := config.Authorizer.Rights(authorizer.Client{Principal: c.principal, Address: c.address}, kmsg.NameForKey(header.Key))
+	rights := config.Authorizer.Rights(authorizer.Client{Principal: c.principal, Address: c.address},
+		kmsg.NameForKey(header.Key))
 	return rights.Has(authorizer.ClusterAction, authorizer.Cluster())
 }
 
@@ -102,8 +106,8 @@ func (c *conn) awaitMemory(ctx context.Context, f *frame, n int64) error {
 	}
 }
 
-// charge counts n bytes for the decoded request of f or its response, before they are allocated. They are held until the
-// response is encoded. A request that needs at most freeDecodedBytes never waits.
+// charge counts n bytes for the decoded request of f or its response, before they are allocated. They are held until
+// the response is encoded. A request that needs at most freeDecodedBytes never waits.
 func (c *conn) charge(ctx context.Context, f *frame, n int64) error {
 	if f.decoded += n; f.decoded <= freeDecodedBytes {
 		return nil
@@ -127,8 +131,8 @@ func (c *call) chargeListing(ctx context.Context) error {
 	return c.chargeItems(ctx, int(c.frame.budget.total/listingsMax/itemBytes))
 }
 
-// yieldInterval is the time for which a waiting fetch may keep memory that another request needs. If it returned at once,
-// the consumers of a broker with little memory would fetch in a busy loop.
+// yieldInterval is the time for which a waiting fetch may keep memory that another request needs. If it returned at
+// once, the consumers of a broker with little memory would fetch in a busy loop.
 const yieldInterval = 100 * time.Millisecond
 
 // yieldMemory returns a context for the wait of a fetch. If f holds memory, the context ends when another request waits

@@ -12,8 +12,8 @@ import (
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
-// layout describes how a value is encoded in one version of a request. With it, the server counts the items of a request
-// before it decodes them. kmsg cannot do that: it allocates a list as soon as it has read the length.
+// layout describes how a value is encoded in one version of a request. With it, the server counts the items of a
+// request before it decodes them. kmsg cannot do that: it allocates a list as soon as it has read the length.
 type layout struct {
 	encoding encoding
 	// size is the length of a fixed-size value.
@@ -41,8 +41,8 @@ var taggedFields = map[reflect.Type][]string{
 	reflect.TypeFor[kmsg.FetchRequestTopicPartition](): {"ReplicaDirectoryID", "HighWatermark"},
 }
 
-// layoutOf derives the layout of a request from kmsg, so that no second copy of Kafka's schemas has to be maintained. It
-// fills in the fields of an empty request one by one. A field is part of the version if that changes the encoding.
+// layoutOf derives the layout of a request from kmsg, so that no second copy of Kafka's schemas has to be maintained.
+// It fills in the fields of an empty request one by one. A field is part of the version if that changes the encoding.
 func layoutOf(key, version int16) layout {
 	req := kmsg.RequestForKey(key)
 	req.SetVersion(version)
@@ -165,7 +165,8 @@ func (s *scanner) length(l *layout) int {
 	}
 }
 
-// skipTags skips a tag section. kmsg decodes the tags below known, and each two bytes of them can be another tagged field.
+// skipTags skips a tag section.
+// kmsg decodes the tags below known, and each two bytes of them can be another tagged field.
 func (s *scanner) skipTags(known int) {
 	if !s.flexible || !s.more() {
 		return

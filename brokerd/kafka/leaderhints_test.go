@@ -88,7 +88,8 @@ func TestProduceByTopicIDOnTheWire(t *testing.T) {
 	batch := batchOf(t, recordbatch.BuildOptions{}, "a")
 	body := "\x00" + // header tags
 		"\x00" + "\x00\x01" + "\x00\x00\x03\xe8" + // no transactional id, acks, timeout
-		"\x02" + topicID + "\x02" + "\x00\x00\x00\x01" + string(rune(len(batch)+1)) + string(batch) + // topic, partition, records
+		// topic, partition, records
+		"\x02" + topicID + "\x02" + "\x00\x00\x00\x01" + string(rune(len(batch)+1)) + string(batch) +
 		"\x00\x00\x00"
 	c := ts.pipe("PLAINTEXT")
 	writeRaw(t, c, 0, 13, 77, "c", []byte(body))
@@ -103,7 +104,8 @@ func TestProduceByTopicIDOnTheWire(t *testing.T) {
 		string(rune(len(message)+1)) + message +
 		"\x01\x00\x09" + "\x00\x00\x00\x02" + "\x00\x00\x00\x00" + "\x00" + // current leader
 		"\x00" + "\x00\x00\x00\x00" + // topic tags, throttle time
-		"\x01\x00\x17" + "\x02" + "\x00\x00\x00\x02" + "\x0ctwo.example" + "\x00\x00\x23\xe8" + "\x00" + "\x00" // node endpoints
+		// node endpoints
+		"\x01\x00\x17" + "\x02" + "\x00\x00\x00\x02" + "\x0ctwo.example" + "\x00\x00\x23\xe8" + "\x00" + "\x00"
 	if string(got) != want {
 		t.Errorf("answered\n%x, want\n%x", got, want)
 	}

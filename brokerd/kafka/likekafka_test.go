@@ -100,7 +100,8 @@ func TestTransactionsAreListedWithoutTheirTopic(t *testing.T) {
 	ts := newTestServer(t, nil)
 	list := kmsg.NewPtrListTransactionsRequest()
 	list.StateFilters = []string{"Ongoing", "Nonsense"}
-	if resp := ask[*kmsg.ListTransactionsResponse](t, ts, list, 2); resp.ErrorCode != 0 || len(resp.TransactionStates) > 0 || !slices.Equal(resp.UnknownStateFilters, []string{"Nonsense"}) {
+	if resp := ask[*kmsg.ListTransactionsResponse](t, ts, list, 2); resp.ErrorCode != 0 ||
+		len(resp.TransactionStates) > 0 || !slices.Equal(resp.UnknownStateFilters, []string{"Nonsense"}) {
 		t.Errorf("listed %+v", resp)
 	}
 	list.TransactionalIDPattern = kmsg.StringPtr("(")
@@ -110,7 +111,8 @@ func TestTransactionsAreListedWithoutTheirTopic(t *testing.T) {
 	describe := kmsg.NewPtrDescribeTransactionsRequest()
 	describe.TransactionalIDs = []string{"a", ""}
 	states := ask[*kmsg.DescribeTransactionsResponse](t, ts, describe, 0).TransactionStates
-	if len(states) != 2 || states[0].ErrorCode != kerr.NotCoordinator.Code || states[1].ErrorCode != kerr.InvalidRequest.Code {
+	if len(states) != 2 || states[0].ErrorCode != kerr.NotCoordinator.Code ||
+		states[1].ErrorCode != kerr.InvalidRequest.Code {
 		t.Errorf("described %+v", states)
 	}
 }

@@ -41,9 +41,11 @@ type Limits struct {
 	// FetchBytesMax caps the records in one Fetch response (fetch.max.bytes). A single larger batch is still returned.
 	// Default 16 MiB.
 	FetchBytesMax int
-	// SendBufferBytes, if positive, is SO_SNDBUF of each connection (socket.send.buffer.bytes). By default the kernel adapts it.
+	// SendBufferBytes, if positive, is SO_SNDBUF of each connection (socket.send.buffer.bytes).
+	// By default the kernel adapts it.
 	SendBufferBytes int
-	// IdleTimeout closes a connection that sends nothing (Kafka's connections.max.idle.ms). Negative means never. Default 10 minutes.
+	// IdleTimeout closes a connection that sends nothing (Kafka's connections.max.idle.ms). Negative means never.
+	// Default 10 minutes.
 	IdleTimeout time.Duration
 	// AuthenticationTimeout bounds the TLS handshake and the SASL login together. Default 30 s.
 	AuthenticationTimeout time.Duration

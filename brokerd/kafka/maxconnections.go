@@ -17,7 +17,8 @@ import (
 )
 
 // protectedConnectionsMin is the minimum number of connections guaranteed to Config.ProtectedListener. Another
-// broker needs one to follow, and more for transactions. Kafka exempts the listener completely, but clients may be able to reach it too (I20).
+// broker needs one to follow, and more for transactions.
+// Kafka exempts the listener completely, but clients may be able to reach it too (I20).
 const protectedConnectionsMin = 64
 
 // effectiveLimits are the connection limits of a listener, with the dynamic configs of one image.
@@ -182,8 +183,9 @@ func (b busiestAddress) String() string {
 // heldConnectionsMax bounds the connections that are above their IP quota and wait to be closed (I20).
 const heldConnectionsMax = 1000
 
-// acceptLimiters returns the limiters for max.connection.creation.rate: the listener's own, and the broker's. As in Kafka,
-// the broker's does not apply to a separate inter-broker listener, so clients cannot delay the connections of followers.
+// acceptLimiters returns the limiters for max.connection.creation.rate: the listener's own, and the broker's. As in
+// Kafka, the broker's does not apply to a separate inter-broker listener, so clients cannot delay the connections of
+// followers.
 func (s *Server) acceptLimiters(listener string) (limiters []*rate.Limiter) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -212,15 +214,16 @@ func (s *Server) accept(nc net.Conn, listener string) {
 	}
 	for _, limiter := range s.acceptLimiters(listener) {
 		if wait := limiter.Reserve().Delay(); wait > 0 {
-			s.throttleLog.Warn("connection delayed by max.connection.creation.rate", "limit", limiter.Burst(), "listener", listener, "duration", wait)
+			s.throttleLog.Warn("connection delayed by max.connection.creation.rate",
+				"limit", limiter.Burst(), "listener", listener, "duration", wait)
 			s.pause(wait)
 		}
 	}
 	s.start(nc, listener)
 }
 
-// rejectAboveQuota reports whether nc exceeds the connection_creation_rate of its address. If so, it closes nc after the
-// throttle time. Closing it at once would only make the client reconnect faster.
+// rejectAboveQuota reports whether nc exceeds the connection_creation_rate of its address. If so, it closes nc after
+// the throttle time. Closing it at once would only make the client reconnect faster.
 func (s *Server) rejectAboveQuota(nc net.Conn) bool {
 	if !s.isOpen() {
 		return false

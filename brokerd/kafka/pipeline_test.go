@@ -19,13 +19,14 @@ import (
 
 func idempotentProduce(t *testing.T, acks int16, sequence int) *kmsg.ProduceRequest {
 	t.Helper()
-	req := produceTo("foo", 0, acks, batchOf(t, recordbatch.BuildOptions{Producer: &recordbatch.Producer{BaseSequence: int32(sequence)}}, "a"))
+	req := produceTo("foo", 0, acks,
+		batchOf(t, recordbatch.BuildOptions{Producer: &recordbatch.Producer{BaseSequence: int32(sequence)}}, "a"))
 	req.Version, req.TimeoutMillis = 9, 60_000
 	return req
 }
 
-// stalledProducer sends idempotent Produce requests with the given acks, and then the bytes of after. Nothing is replicated until
-// the test calls readAll, which checks the responses.
+// stalledProducer sends idempotent Produce requests with the given acks, and then the bytes of after. Nothing is
+// replicated until the test calls readAll, which checks the responses.
 func stalledProducer(t *testing.T, ts *testServer, acks []int16, after []byte) (c net.Conn, readAll func()) {
 	t.Helper()
 	replicated := make(chan struct{})
@@ -113,7 +114,8 @@ func TestPlainProducerIsNotPipelined(t *testing.T) {
 func TestPipelinedProduceReportsAFailedReplication(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ts.replicas.awaitErr = replica.ErrNotLeaderOrFollower
-	if got := ask[*kmsg.ProduceResponse](t, ts, idempotentProduce(t, -1, 0), 9).Topics[0].Partitions[0]; got.ErrorCode != kerr.NotLeaderForPartition.Code {
+	got := ask[*kmsg.ProduceResponse](t, ts, idempotentProduce(t, -1, 0), 9).Topics[0].Partitions[0]
+	if got.ErrorCode != kerr.NotLeaderForPartition.Code {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -27,7 +27,8 @@ const (
 
 // quotaUsage is what the current request of a connection counts against its client's quotas.
 type quotaUsage struct {
-	// byteRate is the producer or consumer quota, and timeShare is request_percentage. Each is zero if the client has none.
+	// byteRate is the producer or consumer quota, and timeShare is request_percentage.
+	// Each is zero if the client has none.
 	byteRate, timeShare fsm.Quota
 	// reservedBytes were recorded before the request was read.
 	reservedBytes float64
@@ -37,8 +38,8 @@ type quotaUsage struct {
 	work time.Duration
 }
 
-// beginUsage looks up the quotas for a request of size bytes, and waits if they require it. Brokers have none, and neither
-// has a client that is still logging in.
+// beginUsage looks up the quotas for a request of size bytes, and waits if they require it. Brokers have none, and
+// neither has a client that is still logging in.
 func (c *conn) beginUsage(req request, size int) {
 	c.usage = quotaUsage{}
 	s, u, key := c.server, &c.usage, kmsg.Key(req.header.Key)
@@ -121,8 +122,9 @@ func (c *conn) limitFetch(req *replica.FetchRequest) bool {
 	return buckets.record(quota, 0, byteThrottleMax) == 0
 }
 
-// recordFetched records the records of a response against the consumer's quota, and returns the throttle time. It empties
-// the response if other connections have used up the quota meanwhile, for example because all waited for the same record.
+// recordFetched records the records of a response against the consumer's quota, and returns the throttle time. It
+// empties the response if other connections have used up the quota meanwhile, for example because all waited for the
+// same record.
 //
 // A response has at least one record batch, whatever its limit. If it does not fit below the ceiling, it waits until it
 // does. An empty response instead would let consumers with smaller batches starve this one.
@@ -146,7 +148,8 @@ func (c *conn) recordFetched(resp *kmsg.FetchResponse) time.Duration {
 	return wait
 }
 
-// holdRecords waits with the records of a response in memory. It returns false early if another fetch needs that memory.
+// holdRecords waits with the records of a response in memory.
+// It returns false early if another fetch needs that memory.
 func (c *conn) holdRecords(delay time.Duration) bool {
 	ctx, cancel := context.WithTimeout(c.server.draining, delay)
 	defer cancel()
@@ -187,11 +190,13 @@ func (c *conn) endUsage(resp kmsg.Response) time.Duration {
 	return pause
 }
 
-// countThrottle updates the metrics and the log. Only the log names the client, because a client must not choose labels.
+// countThrottle updates the metrics and the log.
+// Only the log names the client, because a client must not choose labels.
 func (s *Server) countThrottle(q fsm.Quota, pause time.Duration) {
 	s.counters.throttled.Add(1)
 	s.counters.throttleNanoseconds.Add(int64(pause))
-	s.throttleLog.WarnKind(q.Key, "client throttled", "quota", q.Key, "limit", q.Value, "entity", fmt.Sprintf("%.200s", q.Entity), "duration", pause)
+	s.throttleLog.WarnKind(q.Key, "client throttled",
+		"quota", q.Key, "limit", q.Value, "entity", fmt.Sprintf("%.200s", q.Entity), "duration", pause)
 }
 
 // throttleTime returns the throttle time in a response, or 0.
@@ -249,8 +254,9 @@ type mutationResponse[T mutationResult] interface {
 
 type mutationResult interface{ GetError() *controllerv1.Error }
 
-// forwardMutation calls send, which forwards a request with the context rc. The controller rejects a lenient request as a
-// whole while the quota is exceeded. Its client does not know that error, so forwardMutation waits and sends it again.
+// forwardMutation calls send, which forwards a request with the context rc. The controller rejects a lenient request as
+// a whole while the quota is exceeded.
+// Its client does not know that error, so forwardMutation waits and sends it again.
 func forwardMutation[T mutationResult, P mutationResponse[T]](ctx context.Context, rc *controllerv1.RequestContext, send func() (P, error)) (P, error) {
 	for {
 		resp, err := send()

@@ -21,8 +21,8 @@ const (
 
 // quotaBuckets tracks the usage of quotas with one token bucket each. It is safe for concurrent use.
 //
-// Usage above the burst becomes a throttle time. With 1 MB/s and a burst of 10 s, a client that sends 13 MB at once must
-// pause for 3 s. Kafka's windowed average gives the same result.
+// Usage above the burst becomes a throttle time. With 1 MB/s and a burst of 10 s, a client that sends 13 MB at once
+// must pause for 3 s. Kafka's windowed average gives the same result.
 type quotaBuckets struct {
 	// burst is how much unused quota a client can save up.
 	burst time.Duration
@@ -77,8 +77,8 @@ func (b *quotaBucket) until(level float64) time.Duration {
 	return (wait + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
-// add adds amount to b, and returns the time until the usage is within the burst again. It forgets usage that would make
-// this time longer than waitMax.
+// add adds amount to b, and returns the time until the usage is within the burst again. It forgets usage that would
+// make this time longer than waitMax.
 func (t *quotaBuckets) add(b *quotaBucket, amount float64, waitMax time.Duration) time.Duration {
 	b.used = min(max(0, b.used+amount), b.rate*(t.burst+waitMax).Seconds())
 	return b.until(b.rate * t.burst.Seconds())
@@ -95,8 +95,8 @@ func (t *quotaBuckets) record(q fsm.Quota, amount float64, waitMax time.Duration
 	return wait
 }
 
-// reserveWithinBurst records amount, and returns the time until it fits below the ceiling. It records nothing if the usage
-// is above the burst already, so the wait is at most the burst.
+// reserveWithinBurst records amount, and returns the time until it fits below the ceiling. It records nothing if the
+// usage is above the burst already, so the wait is at most the burst.
 func (t *quotaBuckets) reserveWithinBurst(q fsm.Quota, amount float64, waitMax time.Duration) (wait time.Duration, recorded bool) {
 	t.update(q, func(b *quotaBucket) {
 		if recorded = amount == 0 || t.add(b, 0, waitMax) == 0; recorded && amount > 0 {

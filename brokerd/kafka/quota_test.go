@@ -44,7 +44,8 @@ func TestProducerQuotaHoldsForAnyNumberOfConnections(t *testing.T) {
 				ts.setQuota(t, eachClientID, fsm.ProducerByteRate, 10_000)
 				var appended atomic.Int64
 				ts.replicas.appending = func() { appended.Add(1) }
-				raw := rawRequest(0, 7, 1, "c", func() []byte { req := produceKB(t, 10, acks); req.Version = 7; return req.AppendTo(nil) }())
+				raw := rawRequest(0, 7, 1,
+					"c", func() []byte { req := produceKB(t, 10, acks); req.Version = 7; return req.AppendTo(nil) }())
 				var clients sync.WaitGroup
 				for range connections {
 					c := ts.pipe("PLAINTEXT")
@@ -62,7 +63,8 @@ func TestProducerQuotaHoldsForAnyNumberOfConnections(t *testing.T) {
 	}
 }
 
-// reconnecting runs clients that open a new connection for each request, for 30 s. Every second one does not read the response.
+// reconnecting runs clients that open a new connection for each request, for 30 s.
+// Every second one does not read the response.
 func reconnecting(ts *testServer, clients int, req kmsg.Request, received func(kmsg.Response)) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -135,7 +137,8 @@ func TestReconnectingClientsStayWithinTheirQuota(t *testing.T) {
 				})
 				// Clients that keep their connections get one request each too. These get one in each quotaWaitMax.
 				each := map[string]int64{"produce": 500_000, "produce nearly a burst with acks=0": 950_000}[name]
-				if times := float64(used.Load()) / 3_000_000; used.Load() > max(4_500_000, 4_000_000+each*int64(1+4*(clients-1))) || times == 0 || times < 0.9 && clients == 1 {
+				if times := float64(used.Load()) / 3_000_000; used.Load() > max(4_500_000, 4_000_000+each*int64(1+4*(clients-1))) ||
+					times == 0 || times < 0.9 && clients == 1 {
 					t.Errorf("%s: %d clients got %.2f times the quota", name, clients, times)
 				}
 			})
@@ -143,9 +146,9 @@ func TestReconnectingClientsStayWithinTheirQuota(t *testing.T) {
 	}
 }
 
-// A request or a record batch cannot be split. Only one that exceeds 15 s of the quota lets a consumer get more than 1.5
-// times its quota, and then by no more than its own size. As in Kafka, a producer pauses after its request, not before.
-// With new connections it can send one request in each quotaWaitMax.
+// A request or a record batch cannot be split. Only one that exceeds 15 s of the quota lets a consumer get more than
+// 1.5 times its quota, and then by no more than its own size. As in Kafka, a producer pauses after its request, not
+// before. With new connections it can send one request in each quotaWaitMax.
 func TestOnlyAnOversizedBatchExceedsTheQuota(t *testing.T) {
 	const rate = 10_000
 	for _, kB := range []int{35, 95, 125, 149, 250, 1000} {
@@ -166,9 +169,12 @@ func TestOnlyAnOversizedBatchExceedsTheQuota(t *testing.T) {
 						batches.Add(1)
 					}
 				})
-				most := map[string]int{fsm.ProducerByteRate: max(40*rate, 3*1000*kB) + 1000*kB, fsm.ConsumerByteRate: 30*rate + max(15*rate, 1000*kB)}[key]
+				most := map[string]int{
+					fsm.ProducerByteRate: max(40*rate, 3*1000*kB) + 1000*kB, fsm.ConsumerByteRate: 30*rate + max(15*rate, 1000*kB),
+				}[key]
 				if got := int(batches.Load()) * 1000 * kB; got < 30*rate*9/10 || got > most {
-					t.Errorf("%s with batches of %d kB: %d bytes in 30 s, want at least 90 %% of the quota and at most %d", key, kB, got, most)
+					t.Errorf("%s with batches of %d kB: %d bytes in 30 s, want at least 90 %% of the quota and at most %d",
+						key, kB, got, most)
 				}
 			})
 		}
@@ -256,7 +262,8 @@ func TestThrottledProducerGetsItsResponseAtOnce(t *testing.T) {
 		if ms := ask[*kmsg.ProduceResponse](t, ts, produceKB(t, 1, 1), 9).ThrottleMillis; ms != 0 {
 			t.Errorf("throttled for %d ms after the quota was raised", ms)
 		}
-		if lines := strings.Join(ts.logged.all(), ""); ts.Stats().Throttled != 1 || !strings.Contains(lines, "client-id tester") {
+		lines := strings.Join(ts.logged.all(), "")
+		if ts.Stats().Throttled != 1 || !strings.Contains(lines, "client-id tester") {
 			t.Errorf("counted %d throttled requests, and logged %q", ts.Stats().Throttled, lines)
 		}
 	})
@@ -270,10 +277,12 @@ func TestConsumerQuotaLimitsConsumersButNotFollowers(t *testing.T) {
 		fetch := func() *kmsg.FetchResponse { return ask[*kmsg.FetchResponse](t, ts, fetchOf("foo", 7, 0, 0), 12) }
 		first := fetch()
 		if recordBytes(first)/1000 != 15 || first.ThrottleMillis/1000 != 5 {
-			t.Errorf("got %d bytes and a throttle time of %d ms, want one batch and 5 s", recordBytes(first), first.ThrottleMillis)
+			t.Errorf("got %d bytes and a throttle time of %d ms, want one batch and 5 s",
+				recordBytes(first), first.ThrottleMillis)
 		}
 		if again := fetch(); len(again.Topics) != 0 || again.ThrottleMillis != first.ThrottleMillis {
-			t.Errorf("a new connection got %d bytes and a throttle time of %d ms, want none and the same time", recordBytes(again), again.ThrottleMillis)
+			t.Errorf("a new connection got %d bytes and a throttle time of %d ms, want none and the same time",
+				recordBytes(again), again.ThrottleMillis)
 		}
 		follower := fetchOf("foo", 7, 0, 0)
 		follower.ReplicaState.ID, follower.ReplicaState.Epoch = 2, 1
@@ -297,7 +306,9 @@ func TestRequestQuotaCountsWorkButNotWaits(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			return []error{nil}
 		}
-		for _, step := range []struct{ work, want time.Duration }{{0, 0}, {1050 * time.Millisecond, 500 * time.Millisecond}, {5 * time.Second, time.Second}} {
+		for _, step := range []struct{ work, want time.Duration }{
+			{0, 0}, {1050 * time.Millisecond, 500 * time.Millisecond}, {5 * time.Second, time.Second},
+		} {
 			work <- step.work
 			if got := throttleTime(ask[*kmsg.ProduceResponse](t, ts, produceKB(t, 1, -1), 9)); got != step.want {
 				t.Errorf("%s of work: throttle time %s, want %s", step.work, got, step.want)

@@ -18,7 +18,9 @@ func TestClientsSeeTheTransactionsOfAPartition(t *testing.T) {
 	m, id := ts.config.Replicas.(*replica.Manager), fsm.PartitionID{Topic: uuid(9), Partition: 1}
 	write := func(sequence int32) error {
 		v, err := m.BeginVerification(id, partlog.TxnWrite{ProducerID: 7, BaseSequence: sequence})
-		batch := batchOf(t, recordbatch.BuildOptions{Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: 7, BaseSequence: sequence}}, "a")
+		batch := batchOf(t, recordbatch.BuildOptions{
+			Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: 7, BaseSequence: sequence},
+		}, "a")
 		a, appendErr := m.Append(id, batch, replica.AppendOptions{LeaderEpoch: -1, Verification: v.Confirmed(3)})
 		return errors.Join(err, appendErr, m.AwaitFlushed(t.Context(), []replica.Appended{a})[0])
 	}
@@ -34,8 +36,10 @@ func TestClientsSeeTheTransactionsOfAPartition(t *testing.T) {
 		for range recordbatch.Split(got.RecordBatches) {
 			batches++
 		}
-		listed := len(got.AbortedTransactions) == 1 && got.AbortedTransactions[0].ProducerID == 7 && got.AbortedTransactions[0].FirstOffset == 0
-		if batches != limit || got.HighWatermark != 3 || got.LastStableOffset != 2 || listed != (isolation == 1) || (got.AbortedTransactions == nil) == listed {
+		listed := len(got.AbortedTransactions) == 1 &&
+			got.AbortedTransactions[0].ProducerID == 7 && got.AbortedTransactions[0].FirstOffset == 0
+		if batches != limit || got.HighWatermark != 3 || got.LastStableOffset != 2 ||
+			listed != (isolation == 1) || (got.AbortedTransactions == nil) == listed {
 			t.Errorf("isolation level %d: %d batches in %+v", isolation, batches, got)
 		}
 		list := offsetsOf("big", 1, replica.TimestampLatest)

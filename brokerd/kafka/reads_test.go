@@ -103,7 +103,9 @@ func TestListOffsetsErrors(t *testing.T) {
 
 // The responses must match Kafka without tiered storage.
 func TestListOffsetsWithoutTieredStorage(t *testing.T) {
-	for timestamp, want := range map[int64]string{-4: "offset 7, time -1, epoch 3", -5: "offset -1, time -1, epoch -1", -6: "offset -1, time -1, epoch -1"} {
+	for timestamp, want := range map[int64]string{
+		-4: "offset 7, time -1, epoch 3", -5: "offset -1, time -1, epoch -1", -6: "offset -1, time -1, epoch -1",
+	} {
 		ts := newTestServer(t, nil)
 		ts.replicas.listOffset = func(_ fsm.PartitionID, q replica.ListOffsetQuery) (replica.ListOffsetResult, error) {
 			if q.Timestamp != replica.TimestampEarliest {
@@ -112,7 +114,8 @@ func TestListOffsetsWithoutTieredStorage(t *testing.T) {
 			return replica.ListOffsetResult{Offset: 7, Timestamp: -1, LeaderEpoch: 3}, nil
 		}
 		p := ask[*kmsg.ListOffsetsResponse](t, ts, offsetsOf("foo", 0, timestamp), 11).Topics[0].Partitions[0]
-		if got := fmt.Sprintf("offset %d, time %d, epoch %d", p.Offset, p.Timestamp, p.LeaderEpoch); got != want || p.ErrorCode != 0 {
+		got := fmt.Sprintf("offset %d, time %d, epoch %d", p.Offset, p.Timestamp, p.LeaderEpoch)
+		if got != want || p.ErrorCode != 0 {
 			t.Errorf("%d: %s, error %d, want %s", timestamp, got, p.ErrorCode, want)
 		}
 	}
@@ -123,7 +126,10 @@ func TestListOffsetsRefusesRepeatedPartitions(t *testing.T) {
 	req.Topics = append(req.Topics, offsetsOf("foo", 0, -2).Topics...)
 	req.Topics[0].Partitions = append(req.Topics[0].Partitions, offsetsOf("foo", 1, -1).Topics[0].Partitions...)
 	resp := ask[*kmsg.ListOffsetsResponse](t, newTestServer(t, nil), req, 7)
-	got := []int16{resp.Topics[0].Partitions[0].ErrorCode, resp.Topics[0].Partitions[1].ErrorCode, resp.Topics[1].Partitions[0].ErrorCode}
+	got := []int16{
+		resp.Topics[0].Partitions[0].ErrorCode,
+		resp.Topics[0].Partitions[1].ErrorCode, resp.Topics[1].Partitions[0].ErrorCode,
+	}
 	if want := []int16{42, 0, 42}; !slices.Equal(got, want) {
 		t.Fatalf("errors %v, want %v", got, want)
 	}
@@ -188,7 +194,8 @@ func TestInitProducerIDRefuses(t *testing.T) {
 	ts.controller.reserve = func(context.Context, *controllerv1.ReserveProducerIDsRequest) (*controllerv1.ReserveProducerIDsResponse, error) {
 		return nil, errors.New("no active controller")
 	}
-	if got := ask[*kmsg.InitProducerIDResponse](t, ts, kmsg.NewPtrInitProducerIDRequest(), 4); got.ErrorCode != kerr.CoordinatorLoadInProgress.Code || got.ProducerID != -1 {
+	if got := ask[*kmsg.InitProducerIDResponse](t, ts, kmsg.NewPtrInitProducerIDRequest(),
+		4); got.ErrorCode != kerr.CoordinatorLoadInProgress.Code || got.ProducerID != -1 {
 		t.Errorf("without a controller: %+v", got)
 	}
 	transactional := kmsg.NewPtrInitProducerIDRequest()
@@ -210,9 +217,11 @@ func TestInitProducerIDRefuses(t *testing.T) {
 func TestDescribeCluster(t *testing.T) {
 	eachVersion(t, describeClusterAPI.served, func(t *testing.T, version int16) {
 		ts := newTestServer(t, nil)
-		ts.setImage(withBrokers(t, ts.image(), testBroker{id: 3, fenced: true, listeners: []*metadatav1.Listener{listenerAt("PLAINTEXT", "three", 9292)}}))
+		ts.setImage(withBrokers(t, ts.image(),
+			testBroker{id: 3, fenced: true, listeners: []*metadatav1.Listener{listenerAt("PLAINTEXT", "three", 9292)}}))
 		resp := ask[*kmsg.DescribeClusterResponse](t, ts, kmsg.NewPtrDescribeClusterRequest(), version)
-		if resp.ErrorCode != 0 || resp.ClusterID != uuid(0xc1).String() || resp.ControllerID != 1 || resp.ClusterAuthorizedOperations != -1<<31 {
+		if resp.ErrorCode != 0 || resp.ClusterID != uuid(0xc1).String() ||
+			resp.ControllerID != 1 || resp.ClusterAuthorizedOperations != -1<<31 {
 			t.Fatalf("%+v", resp)
 		}
 		if len(resp.Brokers) != 2 || resp.Brokers[1].Host != "two.example" || resp.Brokers[0].Rack == nil {
@@ -244,33 +253,41 @@ func TestDescribeConfigs(t *testing.T) {
 		ts := newTestServer(t, nil)
 		value := "2"
 		ts.setImage(fold(t, ts.image(), []*metadatav1.Record{{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
-			ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, ResourceName: "foo", Key: "min.insync.replicas", Value: &value,
+			ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC,
+			ResourceName: "foo", Key: "min.insync.replicas", Value: &value,
 		}}}}))
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, r := range []struct {
 			kind kmsg.ConfigResourceType
 			name string
 			keys []string
-		}{{2, "foo", []string{"min.insync.replicas", "retention.ms"}}, {2, "foo", nil}, {2, "nope", nil}, {4, "1", nil}, {64, "1", nil}, {4, "1", []string{"inter.broker.protocol.version"}}, {4, "", nil}, {8, "1", nil}, {16, "a", nil}, {32, "a", nil}, {32, "", nil}} {
+		}{{2, "foo", []string{"min.insync.replicas", "retention.ms"}},
+			{2, "foo", nil}, {2, "nope", nil}, {4, "1", nil}, {64, "1", nil}, {
+				4, "1", []string{"inter.broker.protocol.version"},
+			}, {4, "", nil}, {8, "1", nil}, {16, "a", nil}, {32, "a", nil}, {32, "", nil}} {
 			resource := kmsg.NewDescribeConfigsRequestResource()
 			resource.ResourceType, resource.ResourceName, resource.ConfigNames = r.kind, r.name, r.keys
 			req.Resources = append(req.Resources, resource)
 		}
 		got := ask[*kmsg.DescribeConfigsResponse](t, ts, req, version).Resources
 		two := got[0].Configs
-		if len(two) != 2 || two[0].Name != "min.insync.replicas" || *two[0].Value != "2" || two[1].Name != "retention.ms" || *two[1].Value != "604800000" {
+		if len(two) != 2 || two[0].Name != "min.insync.replicas" || *two[0].Value != "2" ||
+			two[1].Name != "retention.ms" || *two[1].Value != "604800000" {
 			t.Fatalf("%+v", two)
 		}
-		if version >= 1 && (two[0].Source != kmsg.ConfigSourceDynamicTopicConfig || two[1].Source != kmsg.ConfigSourceDefaultConfig) {
+		if version >= 1 &&
+			(two[0].Source != kmsg.ConfigSourceDynamicTopicConfig || two[1].Source != kmsg.ConfigSourceDefaultConfig) {
 			t.Fatalf("sources %v, %v", two[0].Source, two[1].Source)
 		}
 		if len(got[1].Configs) <= 2 || got[2].ErrorCode != 3 || got[3].ErrorCode != 0 || got[4].ErrorCode != 42 {
 			t.Fatalf("%+v", got)
 		}
-		if version := got[5].Configs; len(version) != 1 || *version[0].Value != "4.1" || !version[0].ReadOnly || len(got[6].Configs) != 0 {
+		if version := got[5].Configs; len(version) != 1 || *version[0].Value != "4.1" ||
+			!version[0].ReadOnly || len(got[6].Configs) != 0 {
 			t.Fatalf("the protocol version of a broker is %+v, of the cluster's default %+v", version, got[6].Configs)
 		}
-		for i, want := range []int16{0, 0, 0, kerr.InvalidRequest.Code} { // loggers, client metrics, groups; one without a name
+		// loggers, client metrics, groups; one without a name
+		for i, want := range []int16{0, 0, 0, kerr.InvalidRequest.Code} {
 			if r := got[7+i]; r.ErrorCode != want || (len(r.Configs) > 0) != (i == 2) {
 				t.Errorf("%s %q: error %d, %d configs", r.ResourceType, r.ResourceName, r.ErrorCode, len(r.Configs))
 			}
@@ -279,10 +296,15 @@ func TestDescribeConfigs(t *testing.T) {
 }
 
 func TestNullDefaultsAreNotSynonyms(t *testing.T) {
-	for key, want := range map[string]int{"retention.ms": 0, "segment.ms": 0, "segment.jitter.ms": 0, "flush.ms": 0, "retention.bytes": 1} {
+	for key, want := range map[string]int{
+		"retention.ms": 0, "segment.ms": 0, "segment.jitter.ms": 0, "flush.ms": 0, "retention.bytes": 1,
+	} {
 		req := &kmsg.DescribeConfigsRequest{IncludeSynonyms: true}
-		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "foo", ConfigNames: []string{key}}}
-		if got := ask[*kmsg.DescribeConfigsResponse](t, newTestServer(t, nil), req, 4).Resources[0].Configs[0].ConfigSynonyms; len(got) != want {
+		req.Resources = []kmsg.DescribeConfigsRequestResource{
+			{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "foo", ConfigNames: []string{key}},
+		}
+		got := ask[*kmsg.DescribeConfigsResponse](t, newTestServer(t, nil), req, 4).Resources[0].Configs[0].ConfigSynonyms
+		if len(got) != want {
 			t.Errorf("%s has the synonyms %+v, want %d", key, got, want)
 		}
 	}

@@ -46,8 +46,8 @@ func (c *conn) reportUnanswered(ctx context.Context, req request, begun time.Tim
 	}
 }
 
-// reportErrors adds each error code of a response to the broker's refusals, once. Other brokers and `skiff doctor` report
-// the failures of their requests themselves.
+// reportErrors adds each error code of a response to the broker's refusals, once. Other brokers and `skiff doctor`
+// report the failures of their requests themselves.
 func (c *conn) reportErrors(header wire.RequestHeader, about subject, resp kmsg.Response) {
 	if about.dryRun || isUnknownApiVersions(header) || header.ClientID == doctorClientID || c.isFollower(header) ||
 		header.Key == kmsg.AddPartitionsToTxn.Int16() && c.isTransactionPeer(header) {
@@ -72,7 +72,8 @@ func (c *conn) reportErrors(header wire.RequestHeader, about subject, resp kmsg.
 		if d := about.denial; d != nil {
 			event.Fields = append(event.Fields, "denied", d.Operation, "resource", d.Resource, "reason", d.Reason)
 		}
-		event.Fields = append(event.Fields, "topic", topic, "partition", fieldText(item, "Partition"), "name", fieldText(item, "ResourceName"),
+		event.Fields = append(event.Fields, "topic", topic,
+			"partition", fieldText(item, "Partition"), "name", fieldText(item, "ResourceName"),
 			"group", cmp.Or(fieldText(item, "Group"), about.group), "transactional_id", about.transactionalID,
 			"error", fieldText(item, "ErrorMessage"), "client_id", header.ClientID)
 		c.server.refusals.Add(event)

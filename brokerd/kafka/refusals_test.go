@@ -65,7 +65,8 @@ func TestTheErrorOfADryRunIsNoRefusal(t *testing.T) {
 		ts.controller.create = func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
 			return nil, errors.New("refused")
 		}
-		ask[*kmsg.CreateTopicsResponse](t, ts, &kmsg.CreateTopicsRequest{ValidateOnly: dryRun, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "t"}}}, 7)
+		ask[*kmsg.CreateTopicsResponse](t, ts,
+			&kmsg.CreateTopicsRequest{ValidateOnly: dryRun, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "t"}}}, 7)
 		if got := fmt.Sprint(ts.refusals.Report()); strings.Contains(got, "principal=") == dryRun {
 			t.Errorf("with validateOnly=%t the refusals are %s", dryRun, got)
 		}

@@ -61,12 +61,14 @@ func fetchOver(t *testing.T, conn *wire.Conn, req *kmsg.FetchRequest) *kmsg.Fetc
 // The response has two regions, a partition with a few bytes and one with a buffer. A pipe gets no regions.
 func TestSendfileSendsTheSameResponse(t *testing.T) {
 	ts, _, _ := newSendfileServer(t)
-	first, second := ts.appendValue(t, 9, 0, strings.Repeat("x", 40_000)), ts.appendValue(t, 9, 0, strings.Repeat("y", 700_000))
+	first, second := ts.appendValue(t, 9, 0,
+		strings.Repeat("x", 40_000)), ts.appendValue(t, 9, 0, strings.Repeat("y", 700_000))
 	ts.appendValue(t, 9, 1, strings.Repeat("z", 5000))
 	socket := tcpClient(t, ts.listen(t))
 	eachVersion(t, fetchAPI.served, func(t *testing.T, version int16) {
 		req := fetchOf("big", 9, 0, 5)
-		req.Version, req.IsolationLevel, req.Topics = version, int8(version%2), append(req.Topics, bigAt(0, 4), bigAt(1, 0), bigAt(0, 6))
+		req.Version, req.IsolationLevel, req.Topics = version, int8(version%2), append(req.Topics,
+			bigAt(0, 4), bigAt(1, 0), bigAt(0, 6))
 		req.Topics[0].Partitions[0].PartitionMaxBytes, req.Topics[1].Partitions[0].PartitionMaxBytes = 50_000, 1000
 		want, before := fetchOver(t, ts.conn(t), req), ts.Stats()
 		if got := fetchOver(t, socket, req); !reflect.DeepEqual(got, want) {
@@ -88,8 +90,10 @@ func TestSendfileCountsAgainstTheQuota(t *testing.T) {
 	ts.setQuota(t, eachClientID, fsm.ConsumerByteRate, 10_000)
 	req := greedyFetch(0)
 	req.SessionEpoch = 0
-	if resp := fetchOver(t, tcpClient(t, ts.listen(t)), req); resp.ThrottleMillis < 30_000 || ts.Stats().SendfileBytes != int64(recordBytes(resp)) {
-		t.Errorf("%d bytes, %d of them with sendfile, are throttled for %d ms", recordBytes(resp), ts.Stats().SendfileBytes, resp.ThrottleMillis)
+	resp := fetchOver(t, tcpClient(t, ts.listen(t)), req)
+	if resp.ThrottleMillis < 30_000 || ts.Stats().SendfileBytes != int64(recordBytes(resp)) {
+		t.Errorf("%d bytes, %d of them with sendfile, are throttled for %d ms",
+			recordBytes(resp), ts.Stats().SendfileBytes, resp.ThrottleMillis)
 	}
 }
 
@@ -100,17 +104,20 @@ func TestSomeFetchesNeverUseSendfile(t *testing.T) {
 	})
 	want := func(why string, conn *wire.Conn, req *kmsg.FetchRequest) {
 		t.Helper()
-		if got := fetchOver(t, conn, req).Topics[0].Partitions[0].RecordBatches; !bytes.HasPrefix(got, batches[0]) || ts.Stats().SendfileBytes > 0 {
+		got := fetchOver(t, conn, req).Topics[0].Partitions[0].RecordBatches
+		if !bytes.HasPrefix(got, batches[0]) || ts.Stats().SendfileBytes > 0 {
 			t.Fatalf("%s: got %d bytes, %d of them with sendfile", why, len(got), ts.Stats().SendfileBytes)
 		}
 	}
 	secure := tlsServer{ts, ca}
-	want("TLS", wire.NewConn(secure.client(secure.socket(t, "OUTSIDE"), nil), wire.Options{Timeout: time.Minute}), greedyFetch(0))
+	want("TLS", wire.NewConn(secure.client(secure.socket(t, "OUTSIDE"), nil), wire.Options{Timeout: time.Minute}),
+		greedyFetch(0))
 	plain, follower := tcpClient(t, ts.listen(t)), greedyFetch(0)
 	follower.ReplicaState.ID, follower.ReplicaState.Epoch = 2, 100
 	want("a follower, which reads above the high watermark", plain, follower)
 	ts.applyImage(fold(t, ts.image(), []*metadatav1.Record{{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
-		ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, ResourceName: "big", Key: "cleanup.policy", Value: new("compact"),
+		ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC,
+		ResourceName: "big", Key: "cleanup.policy", Value: new("compact"),
 	}}}}))
 	want("a compacted topic", plain, greedyFetch(0))
 }
@@ -129,7 +136,8 @@ func TestAShortFileDuringSendfileMakesTheReplicaDamaged(t *testing.T) {
 	if s := ts.manager().Stats(); s.Damaged != 1 || s.DirectoriesOffline != 0 {
 		t.Errorf("%d damaged replicas and %d offline directories, want 1 and 0", s.Damaged, s.DirectoriesOffline)
 	}
-	if code := ask[*kmsg.FetchResponse](t, ts, greedyFetch(0), 12).Topics[0].Partitions[0].ErrorCode; code != kerr.KafkaStorageError.Code {
+	code := ask[*kmsg.FetchResponse](t, ts, greedyFetch(0), 12).Topics[0].Partitions[0].ErrorCode
+	if code != kerr.KafkaStorageError.Code {
 		t.Errorf("the next fetch gets error %d", code)
 	}
 }
@@ -163,7 +171,8 @@ func (ts *testServer) stalledClient(t *testing.T, req *kmsg.FetchRequest) net.Co
 	}
 	defer l.Close()
 	dialer := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
-		return raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, 4<<10) }) // before the handshake
+		// before the handshake
+		return raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, 4<<10) })
 	}}
 	client, err := dialer.Dial("tcp", l.Addr().String())
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
-// write sends the response to req. Once it is encoded, it counts in unsentResponses and no longer in the request's budget,
-// so a client that reads slowly delays no other request.
+// write sends the response to req. Once it is encoded, it counts in unsentResponses and no longer in the request's
+// budget, so a client that reads slowly delays no other request.
 func (c *conn) write(req request, resp kmsg.Response) error {
 	buf := c.server.buffers.get(wire.ResponseSizeHint(resp))
 	defer c.server.buffers.put(buf)
@@ -35,7 +35,8 @@ func (c *conn) write(req request, resp kmsg.Response) error {
 		}
 		defer unsent.remove(c)
 		for _, oldest := range unsent.add(c, int64(unbudgeted), c.server.limits.AnswerBytesMax/unsentPart) {
-			c.server.limited.Warn("connection closed: memory is low, and the client has not read a large response", "address", oldest.peer)
+			c.server.limited.Warn("connection closed: memory is low, and the client has not read a large response",
+				"address", oldest.peer)
 			_ = oldest.nc.Close() // its blocked write returns the error
 		}
 	}
@@ -100,9 +101,9 @@ func writeError(err error) error {
 	return fmt.Errorf("%w: write: %w", errGone, err)
 }
 
-// writePiece runs a write of up to paceBytes of a response. If that takes longer than paceWindow while other fetches wait for the
-// memory that this response holds, it closes the connection. A slow client that delays no other client is left alone: the
-// Java consumer, for example, may not read its socket while the application processes records.
+// writePiece runs a write of up to paceBytes of a response. If that takes longer than paceWindow while other fetches
+// wait for the memory that this response holds, it closes the connection. A slow client that delays no other client is
+// left alone: the Java consumer, for example, may not read its socket while the application processes records.
 func (c *conn) writePiece(write func() error) error {
 	if c.records.leased > 0 {
 		defer c.closeWhenContended(c.records.budget, paceWindow)()
@@ -116,7 +117,8 @@ func (c *conn) closeWhenContended(b *budget, patience time.Duration) (written fu
 	done := make(chan struct{})
 	timer := time.AfterFunc(patience, func() {
 		if b.awaitContention(time.Second, done) {
-			c.server.limited.Warn("connection closed: memory is low, and the client reads its responses too slowly", "address", c.peer)
+			c.server.limited.Warn("connection closed: memory is low, and the client reads its responses too slowly",
+				"address", c.peer)
 			_ = c.nc.Close() // the blocked write returns the error
 		}
 	})

@@ -18,8 +18,8 @@ import (
 )
 
 // saslSession is the state of a connection on a SASL listener. Until the session is open, only the requests in the
-// diagram are allowed. Any other closes the connection before its body is read. ApiVersions and SaslHandshake during the
-// exchange get ILLEGAL_SASL_STATE first.
+// diagram are allowed. Any other closes the connection before its body is read. ApiVersions and SaslHandshake during
+// the exchange get ILLEGAL_SASL_STATE first.
 //
 //	        ApiVersions (once)      SaslAuthenticate
 //	          +---+                    +---+
@@ -152,7 +152,8 @@ func (c *conn) openSession(login *sasl.Login) error {
 		c.security.renewed.Add(1)
 	}
 	session.exchange, session.mechanism, session.ends = nil, session.requested, login.Expires
-	if limit := c.security.SessionMax[session.mechanism]; limit > 0 && (session.ends.IsZero() || limit < time.Until(session.ends)) {
+	limit := c.security.SessionMax[session.mechanism]
+	if limit > 0 && (session.ends.IsZero() || limit < time.Until(session.ends)) {
 		session.ends = time.Now().Add(limit)
 	}
 	return nil
@@ -184,8 +185,10 @@ func (c *conn) logAuthenticationFailure(err error) bool {
 	if ok {
 		c.security.failed.Add(1)
 		// OpenSSL sends its alert without encryption, which Go reports as a wrong MAC.
-		text := strings.Replace(failure.Error(), "bad record MAC", "bad record MAC (usually a client that does not trust the broker's certificate)", 1)
-		c.server.limited.WarnKind(failure.step, "authentication failed", "client", c.peer, "listener", c.listener, "error", text)
+		text := strings.Replace(failure.Error(), "bad record MAC",
+			"bad record MAC (usually a client that does not trust the broker's certificate)", 1)
+		c.server.limited.WarnKind(failure.step, "authentication failed",
+			"client", c.peer, "listener", c.listener, "error", text)
 	}
 	return ok
 }

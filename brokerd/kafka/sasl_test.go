@@ -49,7 +49,9 @@ func pencilCredential(name string) *metadatav1.UserScramCredential {
 		return mac.Sum(nil)
 	}
 	stored := sha256.Sum256(key("Client Key"))
-	return &metadatav1.UserScramCredential{Name: name, Mechanism: 1, Iterations: 4096, Salt: []byte("salt"), StoredKey: stored[:], ServerKey: key("Server Key")}
+	return &metadatav1.UserScramCredential{
+		Name: name, Mechanism: 1, Iterations: 4096, Salt: []byte("salt"), StoredKey: stored[:], ServerKey: key("Server Key"),
+	}
 }
 
 // saslTest runs f in a bubble, with a server that is not open yet. Its listener INSIDE has all mechanisms, but no keys
@@ -57,13 +59,17 @@ func pencilCredential(name string) *metadatav1.UserScramCredential {
 func saslTest(t *testing.T, sessionMax time.Duration, f func(*testing.T, *testServer)) {
 	synctest.Test(t, func(t *testing.T) {
 		server := sasl.NewServer(sasl.Config{
-			Mechanisms: []string{sasl.Plain, sasl.ScramSHA256, sasl.OAuthBearer}, Passwords: map[string]fsm.Secret{"ann": "pencil", "bob": "pen"},
+			Mechanisms: []string{
+				sasl.Plain, sasl.ScramSHA256, sasl.OAuthBearer,
+			}, Passwords: map[string]fsm.Secret{"ann": "pencil", "bob": "pen"},
 			OAuth: sasl.OAuthConfig{KeysURL: &url.URL{Scheme: "file"}, RetryMin: time.Hour, RetryMax: time.Hour},
 		}, hclog.NewNullLogger())
 		go server.Run(t.Context())
 		ts := newUnopenedServer(t, func(c *Config) {
 			c.Security = map[string]ListenerSecurity{"INSIDE": {
-				SASL: server, FailureDelay: 100 * time.Millisecond, SessionMax: map[string]time.Duration{sasl.Plain: sessionMax, sasl.ScramSHA256: sessionMax},
+				SASL: server, FailureDelay: 100 * time.Millisecond, SessionMax: map[string]time.Duration{
+					sasl.Plain: sessionMax, sasl.ScramSHA256: sessionMax,
+				},
 			}}
 		})
 		end := time.Now().Add(5 * time.Minute).UnixMilli()
@@ -158,15 +164,18 @@ func TestFailedLoginsLookAlike(t *testing.T) {
 		} {
 			c, begun := ts.saslConn(nil), time.Now()
 			last, err := logIn(t, c, mechanism)
-			if !errors.Is(err, kerr.SaslAuthenticationFailed) || *last.ErrorMessage != authenticationFailed || len(last.SASLAuthBytes) > 0 || time.Since(begun) != 100*time.Millisecond {
+			if !errors.Is(err, kerr.SaslAuthenticationFailed) || *last.ErrorMessage != authenticationFailed ||
+				len(last.SASLAuthBytes) > 0 || time.Since(begun) != 100*time.Millisecond {
 				t.Errorf("%s: got %+v, %v after %s", name, last, err, time.Since(begun))
 			}
-			if _, err := c.Request(t.Context(), &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00ann\x00pencil")}); err == nil {
+			if _, err := c.Request(t.Context(),
+				&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00ann\x00pencil")}); err == nil {
 				t.Errorf("%s: the connection allowed a second attempt", name)
 			}
 			time.Sleep(time.Second)
 		}
-		if log := strings.Join(ts.logged.all(), ""); strings.Contains(log, "pencil") || strings.Count(log, "authentication failed") != 6 {
+		log := strings.Join(ts.logged.all(), "")
+		if strings.Contains(log, "pencil") || strings.Count(log, "authentication failed") != 6 {
 			t.Errorf("want six failures and no password in the log:\n%s", log)
 		}
 	})
@@ -198,13 +207,15 @@ func TestSASLRequestsInTheWrongPlace(t *testing.T) {
 		for _, c := range []*wire.Conn{ts.conn(t), ts.saslConn(plainAnn)} {
 			_, handshakeErr := logIn(t, c, plainAnn)
 			resp, err := c.Request(t.Context(), &kmsg.SASLAuthenticateRequest{})
-			if !errors.Is(handshakeErr, kerr.IllegalSaslState) || err != nil || resp.(*kmsg.SASLAuthenticateResponse).ErrorCode != kerr.IllegalSaslState.Code {
+			if !errors.Is(handshakeErr, kerr.IllegalSaslState) || err != nil ||
+				resp.(*kmsg.SASLAuthenticateResponse).ErrorCode != kerr.IllegalSaslState.Code {
 				t.Errorf("got %v, then %+v, %v", handshakeErr, resp, err)
 			}
 		}
 		c := ts.saslConn(nil)
 		resp, err := c.Request(t.Context(), &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "GSSAPI"})
-		if r, _ := resp.(*kmsg.SASLHandshakeResponse); err != nil || r.ErrorCode != kerr.UnsupportedSaslMechanism.Code || len(r.SupportedMechanisms) != 3 {
+		r, _ := resp.(*kmsg.SASLHandshakeResponse)
+		if err != nil || r.ErrorCode != kerr.UnsupportedSaslMechanism.Code || len(r.SupportedMechanisms) != 3 {
 			t.Errorf("got %+v, %v", resp, err)
 		}
 		if _, err := logIn(t, c, plainAnn); err == nil {
@@ -234,7 +245,8 @@ func TestHandshakeVersion0(t *testing.T) {
 func TestTheBrokersOwnProblemsDoNotFailALogin(t *testing.T) {
 	saslTest(t, 0, func(t *testing.T, ts *testServer) {
 		begun := time.Now()
-		if err := tryMetadata(t, ts.saslConn(scramAnn)); !errors.Is(err, io.ErrUnexpectedEOF) || time.Since(begun) != 30*time.Second {
+		if err := tryMetadata(t, ts.saslConn(scramAnn)); !errors.Is(err, io.ErrUnexpectedEOF) ||
+			time.Since(begun) != 30*time.Second {
 			t.Errorf("without metadata: %v after %s", err, time.Since(begun))
 		}
 		time.AfterFunc(10*time.Second, ts.Open)
@@ -260,7 +272,8 @@ func TestReauthentication(t *testing.T) {
 		}
 		manual, automatic := ts.saslConn(nil), ts.saslConn(plainAnn)
 		for i, want := range []error{nil, nil, kerr.IllegalSaslState} {
-			if last, err := logIn(t, manual, plainAnn); !errors.Is(err, want) || err == nil && last.SessionLifetimeMillis != 60_000 {
+			last, err := logIn(t, manual, plainAnn)
+			if !errors.Is(err, want) || err == nil && last.SessionLifetimeMillis != 60_000 {
 				t.Errorf("login %d within a second: %+v, %v", i, last, err)
 			}
 		}
@@ -285,7 +298,9 @@ func TestConnectionsEndWithTheirCredential(t *testing.T) {
 		conns := []*wire.Conn{ts.saslConn(scramAnn), ts.saslConn(tokenAnn), ts.saslConn(plainAnn)}
 		for closed, record := range []*metadatav1.Record{
 			{Kind: &metadatav1.Record_UserScramCredential{UserScramCredential: pencilCredential("eve")}},
-			{Kind: &metadatav1.Record_RemoveUserScramCredential{RemoveUserScramCredential: &metadatav1.RemoveUserScramCredential{Name: "ann", Mechanism: 1}}},
+			{Kind: &metadatav1.Record_RemoveUserScramCredential{
+				RemoveUserScramCredential: &metadatav1.RemoveUserScramCredential{Name: "ann", Mechanism: 1},
+			}},
 			{Kind: &metadatav1.Record_RemoveDelegationToken{RemoveDelegationToken: &metadatav1.RemoveDelegationToken{TokenId: "token"}}},
 		} {
 			before := ts.image()
@@ -312,7 +327,8 @@ func TestTheLoginHasOneDeadline(t *testing.T) {
 			t.Fatal(err)
 		}
 		begun := time.Now()
-		if slices.ContainsFunc(conns, func(c net.Conn) bool { _, err := io.ReadAll(c); return err != nil }) || time.Since(begun) != 10*time.Second {
+		if slices.ContainsFunc(conns, func(c net.Conn) bool { _, err := io.ReadAll(c); return err != nil }) ||
+			time.Since(begun) != 10*time.Second {
 			t.Errorf("closed after another %s, want 10 s", time.Since(begun))
 		}
 	})

@@ -18,23 +18,33 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-func (f *fakeAdmin) AlterScramCredentials(_ context.Context, req *controllerv1.AlterScramCredentialsRequest) (*controllerv1.AlterScramCredentialsResponse, error) {
+func (f *fakeAdmin) AlterScramCredentials(
+	_ context.Context, req *controllerv1.AlterScramCredentialsRequest,
+) (*controllerv1.AlterScramCredentialsResponse, error) {
 	return recordCall[*controllerv1.AlterScramCredentialsResponse](f, req)
 }
 
-func (f *fakeAdmin) CreateDelegationToken(_ context.Context, req *controllerv1.CreateDelegationTokenRequest) (*controllerv1.CreateDelegationTokenResponse, error) {
+func (f *fakeAdmin) CreateDelegationToken(
+	_ context.Context, req *controllerv1.CreateDelegationTokenRequest,
+) (*controllerv1.CreateDelegationTokenResponse, error) {
 	return recordCall[*controllerv1.CreateDelegationTokenResponse](f, req)
 }
 
-func (f *fakeAdmin) RenewDelegationToken(_ context.Context, req *controllerv1.RenewDelegationTokenRequest) (*controllerv1.RenewDelegationTokenResponse, error) {
+func (f *fakeAdmin) RenewDelegationToken(
+	_ context.Context, req *controllerv1.RenewDelegationTokenRequest,
+) (*controllerv1.RenewDelegationTokenResponse, error) {
 	return recordCall[*controllerv1.RenewDelegationTokenResponse](f, req)
 }
 
-func (f *fakeAdmin) ExpireDelegationToken(_ context.Context, req *controllerv1.ExpireDelegationTokenRequest) (*controllerv1.ExpireDelegationTokenResponse, error) {
+func (f *fakeAdmin) ExpireDelegationToken(
+	_ context.Context, req *controllerv1.ExpireDelegationTokenRequest,
+) (*controllerv1.ExpireDelegationTokenResponse, error) {
 	return recordCall[*controllerv1.ExpireDelegationTokenResponse](f, req)
 }
 
-func (f *fakeAdmin) ListDelegationTokens(_ context.Context, req *controllerv1.ListDelegationTokensRequest) (*controllerv1.ListDelegationTokensResponse, error) {
+func (f *fakeAdmin) ListDelegationTokens(
+	_ context.Context, req *controllerv1.ListDelegationTokensRequest,
+) (*controllerv1.ListDelegationTokensResponse, error) {
 	return recordCall[*controllerv1.ListDelegationTokensResponse](f, req)
 }
 
@@ -59,10 +69,12 @@ func TestUnenforcedSecurityAPIsReturnErrors(t *testing.T) {
 		}
 	})
 	eachVersion(t, createTokenAPI.served, func(t *testing.T, version int16) {
-		if got := ask[*kmsg.CreateDelegationTokenResponse](t, ts, kmsg.NewPtrCreateDelegationTokenRequest(), version); got.ErrorCode != kerr.DelegationTokenRequestNotAllowed.Code || got.PrincipalName != "ANONYMOUS" {
+		if got := ask[*kmsg.CreateDelegationTokenResponse](t, ts, kmsg.NewPtrCreateDelegationTokenRequest(),
+			version); got.ErrorCode != kerr.DelegationTokenRequestNotAllowed.Code || got.PrincipalName != "ANONYMOUS" {
 			t.Errorf("%+v", got)
 		}
-		if got := ask[*kmsg.DescribeDelegationTokenResponse](t, ts, kmsg.NewPtrDescribeDelegationTokenRequest(), version); got.ErrorCode != kerr.DelegationTokenRequestNotAllowed.Code {
+		if got := ask[*kmsg.DescribeDelegationTokenResponse](t, ts, kmsg.NewPtrDescribeDelegationTokenRequest(),
+			version); got.ErrorCode != kerr.DelegationTokenRequestNotAllowed.Code {
 			t.Errorf("%+v", got)
 		}
 	})
@@ -87,7 +99,8 @@ func withScrams(t *testing.T, img *fsm.Image) *fsm.Image {
 		mechanism int32
 	}{{"ann", 1}, {"ann", 2}, {"bob", 1}} {
 		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_UserScramCredential{UserScramCredential: &metadatav1.UserScramCredential{
-			Name: c.user, Mechanism: c.mechanism, Iterations: 4096 * c.mechanism, Salt: []byte("salt"), StoredKey: []byte("stored"), ServerKey: []byte("server"),
+			Name: c.user, Mechanism: c.mechanism, Iterations: 4096 * c.mechanism,
+			Salt: []byte("salt"), StoredKey: []byte("stored"), ServerKey: []byte("server"),
 		}}})
 	}
 	img, _, err := fsm.FoldBatches(img, []*metadatav1.Batch{{Records: records}}, 0)
@@ -142,20 +155,25 @@ func TestScramCredentialsAreAltered(t *testing.T) {
 	d.Name, d.Mechanism = "bob", 1
 	req.Upsertions, req.Deletions = append(req.Upsertions, u), append(req.Deletions, d, d)
 	ts.controller.reply = &controllerv1.AlterScramCredentialsResponse{Results: []*controllerv1.ScramResult{
-		{Name: "ann"}, {Name: "bob", Error: &controllerv1.Error{Code: controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_RESOURCE, Message: "twice"}},
+		{Name: "ann"}, {Name: "bob", Error: &controllerv1.Error{
+			Code: controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_RESOURCE, Message: "twice",
+		}},
 	}}
 	resp := ask[*kmsg.AlterUserSCRAMCredentialsResponse](t, ts, req, 0)
-	if r := resp.Results; len(r) != 2 || r[0].ErrorCode != 0 || r[0].ErrorMessage != nil || r[1].ErrorCode != kerr.DuplicateResource.Code || r[1].User != "bob" {
+	if r := resp.Results; len(r) != 2 || r[0].ErrorCode != 0 || r[0].ErrorMessage != nil ||
+		r[1].ErrorCode != kerr.DuplicateResource.Code || r[1].User != "bob" {
 		t.Errorf("%+v", r)
 	}
 	asked := ts.controller.asked.(*controllerv1.AlterScramCredentialsRequest)
 	got := asked.GetUpsertions()[0]
-	if len(asked.GetDeletions()) != 2 || got.GetName() != "ann" || got.GetMechanism() != 2 || got.GetIterations() != 8192 || string(got.GetSalt()) != "s" || string(got.GetSaltedPassword()) != "p" {
+	if len(asked.GetDeletions()) != 2 || got.GetName() != "ann" || got.GetMechanism() != 2 ||
+		got.GetIterations() != 8192 || string(got.GetSalt()) != "s" || string(got.GetSaltedPassword()) != "p" {
 		t.Errorf("asked %v", asked)
 	}
 	ts.controller.err = context.DeadlineExceeded
 	resp = ask[*kmsg.AlterUserSCRAMCredentialsResponse](t, ts, req, 0)
-	if r := resp.Results; len(r) != 2 || r[0].User != "bob" || r[1].User != "ann" || r[0].ErrorCode != kerr.RequestTimedOut.Code {
+	if r := resp.Results; len(r) != 2 || r[0].User != "bob" ||
+		r[1].User != "ann" || r[0].ErrorCode != kerr.RequestTimedOut.Code {
 		t.Errorf("%+v", r)
 	}
 }
@@ -178,7 +196,8 @@ func TestQuotasAreStrictFromKafkasVersionsOn(t *testing.T) {
 		if rc.GetClientId() != "tester" || rc.GetLenient() != (version < strictSince) {
 			t.Errorf("asked as %v", rc)
 		}
-		if ms, _ := resp.(kmsg.ThrottleResponse).Throttle(); ms != 3 && version > 1 { // the oldest versions have no field for it
+		ms, _ := resp.(kmsg.ThrottleResponse).Throttle()
+		if ms != 3 && version > 1 { // the oldest versions have no field for it
 			t.Errorf("throttle %d ms", ms)
 		}
 	}
@@ -245,7 +264,9 @@ func TestAThrottledConnectionHoldsNoBudget(t *testing.T) {
 		}
 		c := ts.conn(t)
 		req := createRequest("t")
-		req.Topics[0].Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "x", Value: kmsg.StringPtr(strings.Repeat("x", 2*wire.FirstChunkBytes))}}
+		req.Topics[0].Configs = []kmsg.CreateTopicsRequestTopicConfig{
+			{Name: "x", Value: kmsg.StringPtr(strings.Repeat("x", 2*wire.FirstChunkBytes))},
+		}
 		for _, request := range []kmsg.Request{kmsg.NewPtrApiVersionsRequest(), req} {
 			request.SetVersion(min(7, request.MaxVersion()))
 			if _, err := c.Request(t.Context(), request); err != nil {

@@ -283,21 +283,26 @@ func (s *Server) logEnd(c *conn, err error) {
 		s.limited.Warn("connection closed: a transactional request may be late", "client", c.peer, "error", err,
 			"fix", "nothing, if the producer has retried the request; a client with a pool must send all requests of one producer on one connection")
 	case errors.As(err, &slow):
-		s.limited.Warn("connection closed: a request arrived too slowly", "client", c.peer, "received_bytes", slow.arrived, "size", slow.size)
+		s.limited.Warn("connection closed: a request arrived too slowly",
+			"client", c.peer, "received_bytes", slow.arrived, "size", slow.size)
 	case errors.As(err, &size) && size.Size>>16 == tlsHandshakePrefix:
-		s.limited.Warn("connection closed: the client uses TLS, but this listener is PLAINTEXT", "client", c.peer, "listener", c.listener,
+		s.limited.Warn("connection closed: the client uses TLS, but this listener is PLAINTEXT",
+			"client", c.peer, "listener", c.listener,
 			"fix", "if this listener should have TLS, correct its listener.security.protocol.map; otherwise correct the client's port or security.protocol")
 		c.rejectTLS()
 	case errors.As(err, &size) && size.Size == httpGetPrefix:
-		s.limited.Warn("connection closed: the client uses HTTP, but this is a Kafka listener", "client", c.peer, "listener", c.listener,
+		s.limited.Warn("connection closed: the client uses HTTP, but this is a Kafka listener",
+			"client", c.peer, "listener", c.listener,
 			"fix", "use the admin port for health checks and metrics")
 	case errors.As(err, &size) && isProxyHeader(binary.BigEndian.AppendUint32(nil, uint32(size.Size))): //nolint:gosec // it had four bytes
-		s.limited.Warn("connection closed: the peer uses the PROXY protocol", "client", c.peer, "listener", c.listener, "fix", errProxyProtocol)
+		s.limited.Warn("connection closed: the peer uses the PROXY protocol",
+			"client", c.peer, "listener", c.listener, "fix", errProxyProtocol)
 	case errors.As(err, &size):
 		s.limited.Warn("connection closed: bad frame size", "client", c.peer, "size", size.Size, "limit", size.Limit)
 	case errors.As(err, &unsupported):
 		h := unsupported.header
-		s.limited.Warn("connection closed: API or version is not supported", "client", c.peer, "client_id", h.ClientID, "key", h.Key, "version", h.Version, "error", err)
+		s.limited.Warn("connection closed: API or version is not supported",
+			"client", c.peer, "client_id", h.ClientID, "key", h.Key, "version", h.Version, "error", err)
 	case errors.Is(err, wire.ErrMalformed):
 		s.limited.Warn("connection closed: malformed request", "client", c.peer, "error", err)
 	default:
@@ -340,8 +345,8 @@ func (s *Server) Open() {
 	}
 }
 
-// hasNoResponse reports whether req is a Produce with acks=0. It waits for Open too, because its producer sees no error,
-// and would send all the records that it has buffered during the restart.
+// hasNoResponse reports whether req is a Produce with acks=0. It waits for Open too, because its producer sees no
+// error, and would send all the records that it has buffered during the restart.
 func hasNoResponse(req kmsg.Request) bool {
 	produce, ok := req.(*kmsg.ProduceRequest)
 	return ok && produce.Acks == replica.AcksNone

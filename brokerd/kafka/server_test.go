@@ -41,21 +41,24 @@ func TestHostileBytesEndTheirConnection(t *testing.T) {
 		bytes []byte
 		line  string
 	}{
-		"2 GiB":                        {frameOf(1<<31 - 1), "bad frame size: client=pipe size=2147483647 limit=104857600"},
-		"negative":                     {frameOf(1<<32 - 1), "bad frame size: client=pipe size=-1"},
-		"above the cap":                {frameOf(100<<20 + 1), "bad frame size"},
-		"http":                         {[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), "the client uses HTTP"},
-		"tls":                          {[]byte{0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc}, "the client uses TLS"},
-		"too short for a header":       {frameOf(4, 0, 18, 0, 0), "malformed request"},
-		"empty":                        {frameOf(0), "malformed request"},
-		"unknown key":                  {rawRequest(999, 0, 1, "some-client", nil), `API or version is not supported: client=pipe client_id=some-client key=999 version=0`},
-		"negative key":                 {rawRequest(-5, 0, 1, "c", nil), "API or version is not supported"},
-		"unsupported version":          {rawRequest(3, 14, 1, "some-client", nil), `client_id=some-client key=3 version=14`},
-		"negative version":             {rawRequest(3, -1, 1, "c", nil), "API or version is not supported"},
-		"client id beyond the frame":   {frameOf(10, 0, 3, 0, 1, 0, 0, 0, 1, 0x7f, 0xff), "malformed request"},
-		"body cut short":               {rawRequest(3, 1, 1, "c", []byte{0, 0, 0, 9}), "malformed request"},
-		"four billion topics":          {rawRequest(3, 9, 1, "c", []byte{0, 0xff, 0xff, 0xff, 0xff, 0x0f}), "malformed request"},
-		"large metadata":               {frameOf(4<<20+1, 0, 3, 0, 1, 0, 0, 0, 1), "bad frame size: client=pipe size=4194305 limit=4194304"},
+		"2 GiB":                  {frameOf(1<<31 - 1), "bad frame size: client=pipe size=2147483647 limit=104857600"},
+		"negative":               {frameOf(1<<32 - 1), "bad frame size: client=pipe size=-1"},
+		"above the cap":          {frameOf(100<<20 + 1), "bad frame size"},
+		"http":                   {[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), "the client uses HTTP"},
+		"tls":                    {[]byte{0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc}, "the client uses TLS"},
+		"too short for a header": {frameOf(4, 0, 18, 0, 0), "malformed request"},
+		"empty":                  {frameOf(0), "malformed request"},
+		"unknown key": {rawRequest(999, 0, 1, "some-client",
+			nil), `API or version is not supported: client=pipe client_id=some-client key=999 version=0`},
+		"negative key":               {rawRequest(-5, 0, 1, "c", nil), "API or version is not supported"},
+		"unsupported version":        {rawRequest(3, 14, 1, "some-client", nil), `client_id=some-client key=3 version=14`},
+		"negative version":           {rawRequest(3, -1, 1, "c", nil), "API or version is not supported"},
+		"client id beyond the frame": {frameOf(10, 0, 3, 0, 1, 0, 0, 0, 1, 0x7f, 0xff), "malformed request"},
+		"body cut short":             {rawRequest(3, 1, 1, "c", []byte{0, 0, 0, 9}), "malformed request"},
+		"four billion topics":        {rawRequest(3, 9, 1, "c", []byte{0, 0xff, 0xff, 0xff, 0xff, 0x0f}), "malformed request"},
+		"large metadata": {
+			frameOf(4<<20+1, 0, 3, 0, 1, 0, 0, 0, 1), "bad frame size: client=pipe size=4194305 limit=4194304",
+		},
 		"large unknown ApiVersions":    {frameOf(64<<10+1, 0, 18, 0, 99, 0, 0, 0, 1), "bad frame size"},
 		"four billion header tags":     {rawRequest(18, 3, 1, "c", []byte{0xff, 0xff, 0xff, 0xff, 0x0f}), "malformed request"},
 		"four billion ApiVersion tags": {rawRequest(18, 3, 1, "c", []byte{0, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f}), "malformed request"},
@@ -99,7 +102,8 @@ func TestFollowerOfManyPartitionsOpensWithOneFetch(t *testing.T) {
 	for range 10_000 {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, req.Topics[0].Partitions[0])
 	}
-	if got := ask[*kmsg.FetchResponse](t, ts, req, wire.ReplicaFetchVersion).Topics[0].Partitions; len(got) != 10_001 || got[10_000].ErrorCode != 0 {
+	got := ask[*kmsg.FetchResponse](t, ts, req, wire.ReplicaFetchVersion).Topics[0].Partitions
+	if len(got) != 10_001 || got[10_000].ErrorCode != 0 {
 		t.Fatalf("%d partitions", len(got))
 	}
 }
@@ -257,7 +261,8 @@ func TestLargeFramesShareABudget(t *testing.T) {
 				req := produceTo("foo", 0, -1, batchOf(t, recordbatch.BuildOptions{}, strings.Repeat("x", size)))
 				req.TimeoutMillis = 60_000
 				req.SetVersion(9)
-				if resp, err := c.Request(context.Background(), req); err != nil || resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 {
+				resp, err := c.Request(context.Background(), req)
+				if err != nil || resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 {
 					t.Errorf("%+v, %v", resp, err)
 				}
 			})
@@ -345,7 +350,8 @@ func TestThousandConnections(t *testing.T) {
 	}
 	runtime.GC()
 	runtime.ReadMemStats(&after)
-	if per := (int64(after.HeapAlloc) - int64(before.HeapAlloc) + int64(after.StackInuse) - int64(before.StackInuse)) / n; per > 40<<10 {
+	per := (int64(after.HeapAlloc) - int64(before.HeapAlloc) + int64(after.StackInuse) - int64(before.StackInuse)) / n
+	if per > 40<<10 {
 		t.Errorf("%d bytes a connection, its client included", per)
 	}
 	extra, err := net.Dial("tcp", address)
@@ -353,7 +359,8 @@ func TestThousandConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer extra.Close()
-	if b, err := io.ReadAll(extra); len(b) > 0 || err != nil && !errors.Is(err, io.EOF) && !strings.Contains(err.Error(), "reset") {
+	if b, err := io.ReadAll(extra); len(b) > 0 ||
+		err != nil && !errors.Is(err, io.EOF) && !strings.Contains(err.Error(), "reset") {
 		t.Fatalf("one too many: %x, %v", b, err)
 	}
 	conns[0].Close()

@@ -38,7 +38,8 @@ func TestShutdownAnswersWhatIsInFlight(t *testing.T) {
 			req.MaxWaitMillis = 50_000
 			req.SetVersion(12)
 			resp, err := consumer.Request(context.Background(), req)
-			if at := time.Since(start); err != nil || at != time.Second || resp.(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode != 0 {
+			at := time.Since(start)
+			if err != nil || at != time.Second || resp.(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode != 0 {
 				t.Errorf("fetch ended after %s with %+v, %v", at, resp, err)
 			}
 		})

@@ -16,7 +16,8 @@ import (
 func TestTheImageIsNotUsedBeforeOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newUnopenedServer(t, nil)
-		if versions := ask[*kmsg.ApiVersionsResponse](t, ts, kmsg.NewPtrApiVersionsRequest(), 0); versions.ErrorCode != 0 || len(versions.ApiKeys) == 0 {
+		versions := ask[*kmsg.ApiVersionsResponse](t, ts, kmsg.NewPtrApiVersionsRequest(), 0)
+		if versions.ErrorCode != 0 || len(versions.ApiKeys) == 0 {
 			t.Fatalf("ApiVersions: %+v", versions)
 		}
 		for _, topic := range []string{"foo", "bar"} {
@@ -76,11 +77,19 @@ func partitionCodes(t *testing.T, ts *testServer, topic string) map[string]int16
 	t.Helper()
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.MaxWaitMillis, fetch.MinBytes, fetch.MaxBytes = 60_000, 1, 1<<20
-	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}}}
+	fetch.Topics = []kmsg.FetchRequestTopic{
+		{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}},
+	}
 	list := kmsg.NewPtrListOffsetsRequest()
-	list.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{kmsg.NewListOffsetsRequestTopicPartition()}}}
+	list.Topics = []kmsg.ListOffsetsRequestTopic{
+		{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{kmsg.NewListOffsetsRequestTopicPartition()}},
+	}
 	epoch := kmsg.NewPtrOffsetForLeaderEpochRequest()
-	epoch.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{kmsg.NewOffsetForLeaderEpochRequestTopicPartition()}}}
+	epoch.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{
+		{Topic: topic, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{
+			kmsg.NewOffsetForLeaderEpochRequestTopicPartition(),
+		}},
+	}
 	return map[string]int16{
 		"Produce":              ask[*kmsg.ProduceResponse](t, ts, produceTo(topic, 0, -1, nil), 9).Topics[0].Partitions[0].ErrorCode,
 		"Fetch":                ask[*kmsg.FetchResponse](t, ts, fetch, 12).Topics[0].Partitions[0].ErrorCode,

@@ -143,7 +143,8 @@ func (t *fetchTiming) end(took time.Duration) {
 }
 
 // kafkaSpelling converts franz-go's name of an API to the name in Kafka's metrics.
-var kafkaSpelling = strings.NewReplacer("SASL", "Sasl", "SCRAM", "Scram", "ACL", "Acl", "ID", "Id", "PartitionAssignments", "PartitionReassignments")
+var kafkaSpelling = strings.NewReplacer("SASL", "Sasl", "SCRAM", "Scram",
+	"ACL", "Acl", "ID", "Id", "PartitionAssignments", "PartitionReassignments")
 
 // apiNames maps each API key to Kafka's name.
 var apiNames = sync.OnceValue(func() (names [kmsg.MaxKey + 1]string) {
@@ -175,7 +176,8 @@ func (s *Server) Stats() Stats {
 	names := apiNames()
 	for i := range s.apis {
 		c := &s.counters.apis[i]
-		stats.APIs = append(stats.APIs, APIStats{Name: names[s.apis[i].key], Histogram: c.histogram(), Errors: c.errors.byName()})
+		stats.APIs = append(stats.APIs,
+			APIStats{Name: names[s.apis[i].key], Histogram: c.histogram(), Errors: c.errors.byName()})
 	}
 	return stats
 }

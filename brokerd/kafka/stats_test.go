@@ -28,14 +28,16 @@ func TestStats(t *testing.T) {
 		_, _ = io.ReadAll(broken)
 		synctest.Wait()
 		got := ts.Stats()
-		if got.Connections != 1 || ts.refused("connection refused") != 1 || ts.refused("connection closed") != 1 || got.InFlightBytes != 0 {
+		if got.Connections != 1 || ts.refused("connection refused") != 1 ||
+			ts.refused("connection closed") != 1 || got.InFlightBytes != 0 {
 			t.Fatalf("%+v", got)
 		}
 		for _, a := range got.APIs {
 			if a.Name == "Fetch" && (a.Requests != 3 || a.Time != 6*time.Second) {
 				t.Fatalf("%+v", a)
 			}
-			if second := slices.Index(LatencyBuckets[:], 1); a.Name == "Fetch" && (a.Latency[second] != 0 || a.Latency[second+1] != 3) {
+			second := slices.Index(LatencyBuckets[:], 1)
+			if a.Name == "Fetch" && (a.Latency[second] != 0 || a.Latency[second+1] != 3) {
 				t.Fatalf("three requests of 2 s are in the buckets %v", a.Latency)
 			}
 			if a.Name == "Produce" && a.Requests != 0 {

@@ -290,15 +290,21 @@ type fakeController struct {
 	fakeAdmin
 }
 
-func (f *fakeController) CreateTopics(ctx context.Context, req *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
+func (f *fakeController) CreateTopics(
+	ctx context.Context, req *controllerv1.CreateTopicsRequest,
+) (*controllerv1.CreateTopicsResponse, error) {
 	return f.create(ctx, req)
 }
 
-func (f *fakeController) DeleteTopics(ctx context.Context, req *controllerv1.DeleteTopicsRequest) (*controllerv1.DeleteTopicsResponse, error) {
+func (f *fakeController) DeleteTopics(
+	ctx context.Context, req *controllerv1.DeleteTopicsRequest,
+) (*controllerv1.DeleteTopicsResponse, error) {
 	return f.remove(ctx, req)
 }
 
-func (f *fakeController) ReserveProducerIDs(ctx context.Context, req *controllerv1.ReserveProducerIDsRequest) (*controllerv1.ReserveProducerIDsResponse, error) {
+func (f *fakeController) ReserveProducerIDs(
+	ctx context.Context, req *controllerv1.ReserveProducerIDsRequest,
+) (*controllerv1.ReserveProducerIDsResponse, error) {
 	return f.reserve(ctx, req)
 }
 
@@ -362,8 +368,12 @@ func newUnopenedServer(tb testing.TB, change func(*Config)) *testServer {
 	tb.Helper()
 	ts := &testServer{replicas: newFakeReplicas(), controller: &fakeController{}, logged: &logBuffer{}, moved: make(chan struct{})}
 	ts.img = withTopic(tb, withBrokers(tb, emptyImage(tb),
-		testBroker{id: 1, rack: "a", listeners: []*metadatav1.Listener{listenerAt("PLAINTEXT", "one.example", 9092), listenerAt("INSIDE", "one.inside", 19092)}},
-		testBroker{id: 2, listeners: []*metadatav1.Listener{listenerAt("PLAINTEXT", "two.example", 9192), listenerAt("INSIDE", "two.inside", 19192)}},
+		testBroker{id: 1, rack: "a", listeners: []*metadatav1.Listener{
+			listenerAt("PLAINTEXT", "one.example", 9092), listenerAt("INSIDE", "one.inside", 19092),
+		}},
+		testBroker{id: 2, listeners: []*metadatav1.Listener{
+			listenerAt("PLAINTEXT", "two.example", 9192), listenerAt("INSIDE", "two.inside", 19192),
+		}},
 	), "foo", 7,
 		testPartition{replicas: []int32{1, 2}, isr: []int32{1, 2}, leader: 1},
 		testPartition{replicas: []int32{2, 1}, isr: []int32{2}, leader: 2},
@@ -376,7 +386,9 @@ func newUnopenedServer(tb testing.TB, change func(*Config)) *testServer {
 		Await:       ts.await,
 		Replicas:    ts.replicas,
 		Groups: group.New(group.Config{
-			NodeID: 1, Replicas: ts.replicas, Limits: state.Limits{InitialRebalanceDelay: -1, SessionMin: time.Millisecond}, Logger: hclog.NewNullLogger(),
+			NodeID: 1, Replicas: ts.replicas, Limits: state.Limits{
+				InitialRebalanceDelay: -1, SessionMin: time.Millisecond,
+			}, Logger: hclog.NewNullLogger(),
 		}),
 		OffsetsTopic:      CoordinatorTopic{Partitions: 3},
 		FollowerListeners: []string{"PLAINTEXT", "INSIDE"},

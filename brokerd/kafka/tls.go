@@ -44,7 +44,8 @@ func (c *conn) handshakeFailed(err error) error {
 	// A peer that disconnects or stays silent has not failed to authenticate. Health checks and the controller's probes do
 	// that, and so does a follower whose partitions change.
 	op, isNetwork := errors.AsType[*net.OpError](err)
-	if isNetwork && (op.Op == "read" || op.Op == "write") || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || isTimeout(err) || c.server.draining.Err() != nil {
+	if isNetwork && (op.Op == "read" || op.Op == "write") || errors.Is(err, io.EOF) ||
+		errors.Is(err, io.ErrUnexpectedEOF) || isTimeout(err) || c.server.draining.Err() != nil {
 		return fmt.Errorf("%w: TLS handshake: %w", errGone, err)
 	}
 	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && header.Conn != nil {

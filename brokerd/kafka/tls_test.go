@@ -80,7 +80,9 @@ func (ts tlsServer) socket(t *testing.T, listener string) net.Conn {
 func fetchAs(broker int32) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.ReplicaState.ID, req.ReplicaState.Epoch = wire.ReplicaFetchVersion, broker, 1
-	req.Topics = []kmsg.FetchRequestTopic{{TopicID: uuid(7), Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}}}
+	req.Topics = []kmsg.FetchRequestTopic{
+		{TopicID: uuid(7), Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}},
+	}
 	return req
 }
 
@@ -104,7 +106,8 @@ func TestOnlyItsCertificateFetchesForABroker(t *testing.T) {
 		"for servers":     {"INSIDE", ts.ca.Issue(pki.Broker(2), pkitest.ServerOnly), tlsfiles.ErrCertificateRefused},
 		"other CA":        {"INSIDE", pkitest.New(t).Issue(pki.Broker(2)), tlsfiles.ErrCertificateRefused},
 	} {
-		resp, err := wire.NewConn(ts.client(ts.socket(t, c.listener), c.pair), wire.Options{}).Request(t.Context(), fetchAs(2))
+		resp, err := wire.NewConn(ts.client(ts.socket(t, c.listener), c.pair), wire.Options{}).Request(t.Context(),
+			fetchAs(2))
 		if err == nil {
 			err = kerr.ErrorForCode(resp.(*kmsg.FetchResponse).ErrorCode)
 		}

@@ -19,7 +19,8 @@ type Traffic struct {
 }
 
 func (t Traffic) plus(u Traffic) Traffic {
-	return Traffic{t.BytesIn + u.BytesIn, t.MessagesIn + u.MessagesIn, t.BytesOut + u.BytesOut, t.ReplicationBytesOut + u.ReplicationBytesOut}
+	return Traffic{t.BytesIn + u.BytesIn, t.MessagesIn + u.MessagesIn, t.BytesOut +
+		u.BytesOut, t.ReplicationBytesOut + u.ReplicationBytesOut}
 }
 
 // trafficCounters holds the Traffic of the broker and of each topic.
@@ -87,8 +88,8 @@ func (c *trafficCounters) sum() Traffic {
 	return c.total
 }
 
-// TopicTraffic returns the counters of the existing topics that have had traffic on this broker, by topic name. The topics
-// above Config.Series share the name series.Other, and inOther is their number.
+// TopicTraffic returns the counters of the existing topics that have had traffic on this broker, by topic name. The
+// topics above Config.Series share the name series.Other, and inOther is their number.
 func (s *Server) TopicTraffic() (byName map[string]Traffic, inOther int) {
 	c := &s.counters.traffic
 	c.mu.Lock()

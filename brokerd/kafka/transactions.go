@@ -29,7 +29,8 @@ func (c *call) authorizeTransaction(id string) bool {
 
 // transactionRequest passes a request to the transaction coordinator. The caller has called authorizeTransaction.
 func (s *Server) transactionRequest(ctx context.Context, c *call, id string, req kmsg.Request) (kmsg.Response, error) {
-	resp := s.config.Transactions.Handle(ctx, id, machine.Call{Request: req, Connection: c.conn.number, SentAfter: c.conn.sentAfter})
+	resp := s.config.Transactions.Handle(ctx, id,
+		machine.Call{Request: req, Connection: c.conn.number, SentAfter: c.conn.sentAfter})
 	c.conn.sentAfter = time.Now()
 	if resp == nil {
 		return nil, fmt.Errorf("transactional id %.200q: %w", id, errLateRequest)
@@ -41,8 +42,8 @@ func transactionDenied(req kmsg.Request) kmsg.Response {
 	return state.Refuse(req, kerr.TransactionalIDAuthorizationFailed)
 }
 
-// finalRefusal translates a coordinator's refusal of a verification for the producer. It returns nil if the producer should
-// retry. abortable says whether the producer's version has TRANSACTION_ABORTABLE (KIP-890).
+// finalRefusal translates a coordinator's refusal of a verification for the producer. It returns nil if the producer
+// should retry. abortable says whether the producer's version has TRANSACTION_ABORTABLE (KIP-890).
 func finalRefusal(refusal *kerr.Error, abortable bool) *kerr.Error {
 	switch refusal {
 	case kerr.ProducerFenced:

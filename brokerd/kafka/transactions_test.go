@@ -22,15 +22,16 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// addTransactions gives a test server a coordinator whose markers succeed at once. Package brokerdtest has the tests with
-// real partitions.
+// addTransactions gives a test server a coordinator whose markers succeed at once. Package brokerdtest has the tests
+// with real partitions.
 func (ts *testServer) addTransactions(tb testing.TB, config *Config) {
 	config.Transactions = txn.New(txn.Config{
 		NodeID: 1, Replicas: ts.replicas, Logger: hclog.NewNullLogger(),
 		NextProducerID: func(ctx context.Context) (int64, error) { return ts.NextProducerID(ctx) },
 		SendMarkers:    func(context.Context, state.Decision) error { return nil },
 	})
-	config.Verifier = txn.NewVerifier(txn.Peers{NodeID: 1, Image: ts.image, Logger: config.Logger}, config.Transactions.Verify)
+	config.Verifier = txn.NewVerifier(txn.Peers{NodeID: 1, Image: ts.image, Logger: config.Logger},
+		config.Transactions.Verify)
 	config.Markers = &txn.MarkerWriter{Replicas: ts.replicas, Groups: config.Groups}
 	tb.Cleanup(config.Transactions.Close)
 	tb.Cleanup(config.Verifier.Close)
@@ -47,7 +48,10 @@ func (f *fakeReplicas) AppendMarker(id fsm.PartitionID, _ recordbatch.Marker, _ 
 // transactionalProduce returns a request with one transactional batch for partition 0.
 func transactionalProduce(t *testing.T, topic string, producerID int64) *kmsg.ProduceRequest {
 	t.Helper()
-	req := produceTo(topic, 0, -1, batchOf(t, recordbatch.BuildOptions{Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: producerID}}, "a"))
+	req := produceTo(topic, 0, -1,
+		batchOf(t, recordbatch.BuildOptions{
+			Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: producerID},
+		}, "a"))
 	req.TransactionID = kmsg.StringPtr("tx")
 	return req
 }
@@ -68,7 +72,8 @@ func TestProduceRefusesInvalidTransactions(t *testing.T) {
 	} {
 		ts := newTestServer(t, nil)
 		elsewhere := testPartition{replicas: []int32{2}, isr: []int32{2}, leader: 2}
-		ts.setImage(withTopic(t, withTopic(t, ts.image(), fsm.OffsetsTopic, 8, elsewhere), fsm.TransactionsTopic, 9, elsewhere))
+		ts.setImage(withTopic(t, withTopic(t, ts.image(), fsm.OffsetsTopic, 8, elsewhere),
+			fsm.TransactionsTopic, 9, elsewhere))
 		test.req.SetVersion(12)
 		resp, err := wire.NewConn(ts.pipe("PLAINTEXT"), wire.Options{ClientID: adminClientID}).Request(t.Context(), test.req)
 		if err != nil {
@@ -87,7 +92,8 @@ func TestListTransactionsHidesIDsFromItsPattern(t *testing.T) {
 		ts.controller.reserve = func(context.Context, *controllerv1.ReserveProducerIDsRequest) (*controllerv1.ReserveProducerIDsResponse, error) {
 			return &controllerv1.ReserveProducerIDsResponse{Count: 10}, nil
 		}
-		ts.setImage(withTopic(t, ts.image(), fsm.TransactionsTopic, 9, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
+		ts.setImage(withTopic(t, ts.image(), fsm.TransactionsTopic, 9,
+			testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
 		synctest.Wait()
 		ids := []string{"app-hidden", "app-visible", "other"}
 		for _, id := range ids {

@@ -25,14 +25,16 @@ func TestTaggedFieldsBeforeTheLoginAreBounded(t *testing.T) {
 			for tag := range count {
 				tags.Set(tag, nil)
 			}
-			if _, err := ts.saslConn(nil).Request(t.Context(), &kmsg.ApiVersionsRequest{Version: 3, UnknownTags: tags}); (err == nil) != accepted {
+			if _, err := ts.saslConn(nil).Request(t.Context(),
+				&kmsg.ApiVersionsRequest{Version: 3, UnknownTags: tags}); (err == nil) != accepted {
 				t.Errorf("ApiVersions with %d tags: %v", count, err)
 			}
 			c := ts.saslConn(nil)
 			if _, err := c.Request(t.Context(), &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: sasl.Plain}); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := c.Request(t.Context(), &kmsg.SASLAuthenticateRequest{Version: 2, UnknownTags: tags}); (err == nil) != accepted {
+			if _, err := c.Request(t.Context(),
+				&kmsg.SASLAuthenticateRequest{Version: 2, UnknownTags: tags}); (err == nil) != accepted {
 				t.Errorf("SaslAuthenticate with %d tags: %v", count, err)
 			}
 		}
@@ -45,7 +47,9 @@ func TestAHandlerHoldsNoUnknownTaggedFields(t *testing.T) {
 		var tags kmsg.Tags
 		tags.Set(99, []byte("padding"))
 		req := &kmsg.FetchRequest{Version: 12, ReplicaID: -1, ClusterID: kmsg.StringPtr("known tag"), UnknownTags: tags}
-		req.Topics = []kmsg.FetchRequestTopic{{Topic: "foo", UnknownTags: tags, Partitions: []kmsg.FetchRequestTopicPartition{{UnknownTags: tags}}}}
+		req.Topics = []kmsg.FetchRequestTopic{
+			{Topic: "foo", UnknownTags: tags, Partitions: []kmsg.FetchRequestTopicPartition{{UnknownTags: tags}}},
+		}
 		handled := make(chan *kmsg.FetchRequest, 1)
 		ts.byKey[req.Key()].handle = func(_ context.Context, _ *Server, _ *call, req kmsg.Request) (kmsg.Response, error) {
 			handled <- req.(*kmsg.FetchRequest)

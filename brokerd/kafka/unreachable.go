@@ -16,11 +16,11 @@ const (
 	unreachableHostsMax = 256
 )
 
-// unreachableHint detects the most common mistake with containers: the broker advertises localhost to a client on another host.
-// That client gets its metadata, connects to itself, and never returns.
+// unreachableHint detects the most common mistake with containers: the broker advertises localhost to a client on
+// another host. That client gets its metadata, connects to itself, and never returns.
 //
-// The client's address alone proves nothing, because clients behind a published port also arrive from another address and do reach
-// localhost. So the hint is logged only for a host that sends no other request, and only once.
+// The client's address alone proves nothing, because clients behind a published port also arrive from another address
+// and do reach localhost. So the hint is logged only for a host that sends no other request, and only once.
 type unreachableHint struct {
 	// mu guards the following.
 	mu sync.Mutex
@@ -62,7 +62,8 @@ func (c *conn) checkReachable(request kmsg.Request) {
 	}
 	s := c.server
 	switch request := request.(type) {
-	case *kmsg.ApiVersionsRequest, *kmsg.SASLHandshakeRequest, *kmsg.SASLAuthenticateRequest, *kmsg.FindCoordinatorRequest, *kmsg.InitProducerIDRequest:
+	case *kmsg.ApiVersionsRequest, *kmsg.SASLHandshakeRequest, *kmsg.SASLAuthenticateRequest,
+		*kmsg.FindCoordinatorRequest, *kmsg.InitProducerIDRequest:
 		// Clients also send these to the bootstrap address.
 	case *kmsg.MetadataRequest:
 		advertised, isLoopback := s.advertisedLoopback(c.listener)

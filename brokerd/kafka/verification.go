@@ -17,8 +17,8 @@ const (
 	abortableProduceVersion = 11
 	// addingProduceVersion is the first version that adds its partitions to the transaction (KIP-890).
 	addingProduceVersion = 12
-	// verifyAttempts bounds how often a batch is verified. It needs another attempt only if a marker or a leader change has
-	// come between the verification and the append.
+	// verifyAttempts bounds how often a batch is verified. It needs another attempt only if a marker or a leader change
+	// has come between the verification and the append.
 	verifyAttempts = 3
 )
 
@@ -44,8 +44,8 @@ func (c *call) checkTransaction(req *kmsg.ProduceRequest, partitions []*produced
 	return 0, ""
 }
 
-// appendTransactional verifies and appends the batches of a transaction (I27). It runs on the connection's goroutine, so a
-// later request cannot overtake a batch that waits for the coordinator.
+// appendTransactional verifies and appends the batches of a transaction (I27). It runs on the connection's goroutine,
+// so a later request cannot overtake a batch that waits for the coordinator.
 func (s *Server) appendTransactional(ctx context.Context, c *call, req *kmsg.ProduceRequest, partitions []*produced) {
 	deadline := time.Now().Add(verifyTimeout)
 	for attempt := 1; len(partitions) > 0; attempt++ {
@@ -77,7 +77,8 @@ func (s *Server) beginVerifications(req *kmsg.ProduceRequest, partitions []*prod
 	for _, p := range partitions {
 		var err error
 		p.verification, err = s.config.Replicas.BeginVerification(p.id, partlog.TxnWrite{
-			ProducerID: p.header.ProducerID, ProducerEpoch: p.header.ProducerEpoch, BaseSequence: p.header.BaseSequence, TV2: req.Version >= addingProduceVersion,
+			ProducerID: p.header.ProducerID, ProducerEpoch: p.header.ProducerEpoch,
+			BaseSequence: p.header.BaseSequence, TV2: req.Version >= addingProduceVersion,
 		})
 		if err != nil {
 			s.failAppend(req, p, err)
@@ -88,8 +89,8 @@ func (s *Server) beginVerifications(req *kmsg.ProduceRequest, partitions []*prod
 	return unverified
 }
 
-// verifyBatches asks the coordinator once for all batches, and confirms or fails each. Clients retry NOT_ENOUGH_REPLICAS
-// without new metadata, and old ones would give up at a coordinator's error.
+// verifyBatches asks the coordinator once for all batches, and confirms or fails each. Clients retry
+// NOT_ENOUGH_REPLICAS without new metadata, and old ones would give up at a coordinator's error.
 func (s *Server) verifyBatches(ctx context.Context, req *kmsg.ProduceRequest, partitions []*produced) {
 	h := partitions[0].header
 	q := state.Verification{TransactionalID: *req.TransactionID, ProducerID: h.ProducerID, ProducerEpoch: h.ProducerEpoch, Add: req.Version >= addingProduceVersion}

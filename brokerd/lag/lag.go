@@ -5,7 +5,8 @@
 // and then asks the leaders of those partitions. A scrape only reads the last result, so it never waits for a group or
 // for another broker.
 //
-// The offsets are read before the high watermarks. In the other order, a fast consumer would seem to be ahead of the log.
+// The offsets are read before the high watermarks.
+// In the other order, a fast consumer would seem to be ahead of the log.
 //
 // A round uses nothing from earlier rounds. If a leader does not respond, the lag of its partitions is unknown.
 package lag
@@ -70,7 +71,8 @@ func topicsOf(img *fsm.Image, g state.GroupProgress) (topics []*Topic) {
 	var t *Topic
 	for _, o := range g.Offsets {
 		topic, exists := img.TopicByName(o.Topic)
-		if !exists || o.Offset < 0 || o.Number < 0 || o.Number >= topic.NumPartitions() || o.TopicID != (fsm.UUID{}) && o.TopicID != topic.ID() {
+		if !exists || o.Offset < 0 || o.Number < 0 || o.Number >= topic.NumPartitions() ||
+			o.TopicID != (fsm.UUID{}) && o.TopicID != topic.ID() {
 			continue
 		}
 		if t == nil || t.id != topic.ID() {

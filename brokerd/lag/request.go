@@ -10,8 +10,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 )
 
-// The private tagged fields of ListOffsets. docs/internals/formats/broker-requests.md describes them. The numbers continue
-// those in package txn.
+// The private tagged fields of ListOffsets. docs/internals/formats/broker-requests.md describes them. The numbers
+// continue those in package txn.
 const (
 	// tagCoordinator marks the request of a Sampler.
 	tagCoordinator uint32 = 20005 + iota

@@ -24,7 +24,8 @@ const (
 	defaultInterval = 5 * time.Second
 	// roundTimeout bounds the wait for the leaders.
 	roundTimeout = 5 * time.Second
-	// lookupsPerInterval bounds the average cost. A round with more lookups in logs multiplies the interval and the timeout.
+	// lookupsPerInterval bounds the average cost.
+	// A round with more lookups in logs multiplies the interval and the timeout.
 	lookupsPerInterval = 10_000
 	// offsetsPerLookup is the number of committed offsets that cost as much as one lookup.
 	offsetsPerLookup = 10
@@ -87,8 +88,8 @@ func New(cfg Config) *Sampler {
 	return &Sampler{cfg: cfg, chooser: series.Chooser[Key]{Limits: cfg.Limits}, leaders: map[int32]*leader{}}
 }
 
-// Report returns the result of the last round, without the groups that have moved to another broker since. It is empty if
-// that round is too old. Report is safe for concurrent use, and the caller must not change the topics.
+// Report returns the result of the last round, without the groups that have moved to another broker since. It is empty
+// if that round is too old. Report is safe for concurrent use, and the caller must not change the topics.
 func (s *Sampler) Report() (all Report) {
 	last := s.last.Load()
 	if last == nil || time.Now().After(last.expires) {
@@ -146,7 +147,8 @@ func (s *Sampler) round(ctx context.Context) time.Duration {
 // choose sets the Detail of each topic. Among new groups, those with members come first.
 func (s *Sampler) choose(topics []*Topic, now time.Time) {
 	slices.SortFunc(topics, func(a, b *Topic) int {
-		return cmp.Or(cmp.Compare(min(b.Members, 1), min(a.Members, 1)), cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic))
+		return cmp.Or(cmp.Compare(min(b.Members, 1), min(a.Members, 1)),
+			cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic))
 	})
 	candidates := make([]series.Candidate[Key], len(topics))
 	for i, t := range topics {
@@ -225,7 +227,8 @@ func (s *Sampler) askLeaders(ctx context.Context, img *fsm.Image, ends map[fsm.P
 		if ctx.Err() != nil {
 			break
 		}
-		if high, timestamps, err := s.cfg.Backlog(e.id, e.leaderEpoch, e.offsets); err == nil { // otherwise the lag is unknown
+		high, timestamps, err := s.cfg.Backlog(e.id, e.leaderEpoch, e.offsets)
+		if err == nil { // otherwise the lag is unknown
 			e.high, e.timestamps = high, timestamps
 		}
 	}

@@ -46,7 +46,8 @@ func (f *fakeLeader) serve(conn net.Conn) bool {
 	}
 	const headerBytes = 12
 	frame, req := make([]byte, size), &kmsg.ListOffsetsRequest{Version: listOffsetsVersion}
-	if _, err := io.ReadFull(conn, frame); err != nil || req.ReadFrom(frame[headerBytes:]) != nil || size > 64<<10 || !FromCoordinator(req) {
+	if _, err := io.ReadFull(conn, frame); err != nil ||
+		req.ReadFrom(frame[headerBytes:]) != nil || size > 64<<10 || !FromCoordinator(req) {
 		f.t.Errorf("invalid request of %d bytes: %v", size, err)
 	}
 	f.requests++
@@ -84,7 +85,9 @@ func measureAt(f *fakeLeader, l *leader, topics ...*Topic) {
 }
 
 func topicAt(number int, committed ...int64) *Topic {
-	t := &Topic{Key: Key{"g", fmt.Sprint(strings.Repeat("t", 240), number)}, id: fsm.UUID{byte(number), byte(number >> 8)}, Detail: series.ByTopic}
+	t := &Topic{Key: Key{
+		"g", fmt.Sprint(strings.Repeat("t", 240), number),
+	}, id: fsm.UUID{byte(number), byte(number >> 8)}, Detail: series.ByTopic}
 	for i, offset := range committed {
 		t.Partitions = append(t.Partitions, Partition{Number: int32(i), Committed: offset})
 	}
@@ -101,7 +104,8 @@ func TestManyPartitionsShareFewRequestsOnOneConnection(t *testing.T) {
 		}
 		measureAt(f, l, topics...)
 		for i, topic := range topics {
-			if topic.Sum != (Sum{Records: []int64{70, 5}[i%2]}) || !topic.AgeKnown || topic.Age.Milliseconds() != []int64{600, 50}[i%2] {
+			if topic.Sum != (Sum{Records: []int64{70, 5}[i%2]}) ||
+				!topic.AgeKnown || topic.Age.Milliseconds() != []int64{600, 50}[i%2] {
 				t.Fatalf("%+v", topic)
 			}
 		}
@@ -140,7 +144,9 @@ func TestAnOlderLeaderGivesNoWrongValue(t *testing.T) {
 func TestASampleExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Config{})
-		s.last.Store(&sample{expires: time.Now().Add(time.Second), parts: []part{{Report{Topics: []*Topic{topicAt(1, 0)}}, func() bool { return true }}}})
+		s.last.Store(&sample{expires: time.Now().Add(time.Second), parts: []part{
+			{Report{Topics: []*Topic{topicAt(1, 0)}}, func() bool { return true }},
+		}})
 		for _, want := range []int{1, 0} {
 			if got := len(s.Report().Topics); got != want {
 				t.Errorf("%d topics, want %d", got, want)

@@ -47,7 +47,8 @@ func TestStaleBrokerEpochRegistersAgain(t *testing.T) {
 
 func TestControlledShutdownWaitsForTheController(t *testing.T) {
 	l := New().Registered(7).CaughtUp().NowReady().Answered(false, false).Stop()
-	if l.State != StatePendingControlledShutdown || !l.NextHeartbeat().WantShutDown || l.NextHeartbeat().WantFence || !l.Eager() {
+	if l.State != StatePendingControlledShutdown ||
+		!l.NextHeartbeat().WantShutDown || l.NextHeartbeat().WantFence || !l.Eager() {
 		t.Fatalf("%+v says %+v", l, l.NextHeartbeat())
 	}
 	if l = l.Answered(false, false); l.State != StatePendingControlledShutdown {

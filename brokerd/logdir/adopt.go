@@ -182,7 +182,8 @@ func (a *Adoption) checkCluster() error {
 	theirs := a.cfg.Theirs.ClusterID()
 	switch {
 	case a.cfg.ClusterID != "" && a.cfg.ClusterID != theirs:
-		return exit.Refused("correct --cluster-id or --controllers", "the quorum is cluster %s, not %s", theirs, a.cfg.ClusterID)
+		return exit.Refused("correct --cluster-id or --controllers", "the quorum is cluster %s, not %s",
+			theirs, a.cfg.ClusterID)
 	case a.OldClusterID == "" || a.OldClusterID == theirs || a.cfg.ClusterID == theirs:
 		return nil
 	}
@@ -241,13 +242,15 @@ func (a *Adoption) notNeeded(found bool) string {
 	case a.Ours.Lineage().ID == theirs.ID:
 		return fmt.Sprintf("the broker follows lineage %s already", theirs.ID)
 	case theirs.Descends(a.Ours.Lineage().ID) && !a.hasLostDenials():
-		return fmt.Sprintf("the quorum's lineage %s continues the broker's lineage %s; just start the broker", theirs.ID, a.Ours.Lineage().ID)
+		return fmt.Sprintf("the quorum's lineage %s continues the broker's lineage %s; just start the broker",
+			theirs.ID, a.Ours.Lineage().ID)
 	}
 	return ""
 }
 
-// hasLostDenials reports whether the broker denies certificates that the quorum does not. They may be those of the quorum
-// itself. The broker then cannot follow it, and must not take the word of a denied certificate that it is valid again.
+// hasLostDenials reports whether the broker denies certificates that the quorum does not. They may be those of the
+// quorum itself. The broker then cannot follow it, and must not take the word of a denied certificate that it is valid
+// again.
 func (a *Adoption) hasLostDenials() bool {
 	for ours := range a.Ours.Denials() {
 		if theirs, _ := a.cfg.Theirs.Denial(ours.Name); theirs != ours {
@@ -324,7 +327,8 @@ func (a *Adoption) moveToStray(p PutReplica) error {
 		err = log.Close()
 	}
 	if err != nil && a.cfg.Logger != nil {
-		a.cfg.Logger.Warn("cannot open log; moving it to stray/ unchanged", "partition", stray.PartitionName(p.ID), "error", err)
+		a.cfg.Logger.Warn("cannot open log; moving it to stray/ unchanged",
+			"partition", stray.PartitionName(p.ID), "error", err)
 	}
 	_, err = p.strays.Put(p.ID, stray.Removal{Lineage: a.cfg.Theirs.Lineage().ID, Offset: a.cfg.Theirs.AppliedOffset(), At: time.Now(), Topic: p.Topic})
 	return err

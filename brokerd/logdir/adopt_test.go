@@ -36,7 +36,8 @@ func left(t *testing.T, ours *fsm.Image) string {
 		t.Fatal(err)
 	}
 	for id := range ours.PartitionsOf(1) {
-		log, err := partlog.Open(filepath.Join(dir, stray.PartitionsDir, stray.PartitionName(id)), partlog.Options{TopicID: id.Topic, Partition: id.Partition})
+		log, err := partlog.Open(filepath.Join(dir, stray.PartitionsDir, stray.PartitionName(id)),
+			partlog.Options{TopicID: id.Topic, Partition: id.Partition})
 		if err == nil {
 			err = errors.Join(log.TruncateFullyAndStartAt(40), log.Close())
 		}
@@ -86,7 +87,9 @@ func unfencedImage(t *testing.T) *fsm.Image {
 	t.Helper()
 	unfenced := false
 	img, _, err := fsm.FoldBatches(registeredImage(t), []*metadatav1.Batch{{TimeMs: 1, Records: []*metadatav1.Record{
-		{Kind: &metadatav1.Record_BrokerRegistrationChange{BrokerRegistrationChange: &metadatav1.BrokerRegistrationChange{BrokerId: 1, BrokerEpoch: 1, Fenced: &unfenced}}},
+		{Kind: &metadatav1.Record_BrokerRegistrationChange{
+			BrokerRegistrationChange: &metadatav1.BrokerRegistrationChange{BrokerId: 1, BrokerEpoch: 1, Fenced: &unfenced},
+		}},
 	}}}, 5)
 	if err != nil {
 		t.Fatal(err)
@@ -160,7 +163,8 @@ func adopted(t *testing.T, dir string, theirs *fsm.Image, steps int) {
 	}
 	for _, st := range strays {
 		s, err := store.Inspect(st.Name)
-		if err != nil || s.EndOffset != 40 || !strings.HasPrefix(st.Topic.Name, "topic-") || st.Lineage != theirs.Lineage().ID.Number {
+		if err != nil || s.EndOffset != 40 || !strings.HasPrefix(st.Topic.Name, "topic-") ||
+			st.Lineage != theirs.Lineage().ID.Number {
 			t.Fatalf("killed after %d steps: stray %+v with %+v, %v", steps, st, s, err)
 		}
 	}
@@ -185,7 +189,8 @@ func TestWhatNeedsNoAdoption(t *testing.T) {
 	ours := withTopic(t, unfencedImage(t), 1)
 	other := restoredImage(t, ours, ours.ClusterID(), 0x31)
 	dir := left(t, ours)
-	for name, theirs := range map[string]*fsm.Image{"the same": withTopic(t, ours, 2), "a descendant": other, "a descendant's descendant": restoredImage(t, other, ours.ClusterID(), 0x32)} {
+	for name, theirs := range map[string]*fsm.Image{"the same": withTopic(t, ours,
+		2), "a descendant": other, "a descendant's descendant": restoredImage(t, other, ours.ClusterID(), 0x32)} {
 		a := plan(t, AdoptConfig{Dirs: []string{dir}, Theirs: theirs})
 		if a.NotNeeded == "" || len(a.Put) != 0 {
 			t.Errorf("%s: %+v", name, a)
@@ -204,13 +209,15 @@ func TestWhatNeedsNoAdoption(t *testing.T) {
 	if a.NotNeeded == "" {
 		t.Errorf("without metadata: %+v", a)
 	}
-	if _, err := PlanAdoption(AdoptConfig{Dirs: []string{dir}, Theirs: other}); err == nil || !strings.Contains(err.Error(), "another process uses") {
+	if _, err := PlanAdoption(AdoptConfig{Dirs: []string{dir}, Theirs: other}); err == nil ||
+		!strings.Contains(err.Error(), "another process uses") {
 		t.Errorf("a directory in use: %v", err)
 	}
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := PlanAdoption(AdoptConfig{Dirs: []string{t.TempDir()}, Theirs: other}); err == nil || !strings.Contains(err.Error(), "not a broker's data directory") {
+	if _, err := PlanAdoption(AdoptConfig{Dirs: []string{t.TempDir()}, Theirs: other}); err == nil ||
+		!strings.Contains(err.Error(), "not a broker's data directory") {
 		t.Errorf("an empty directory: %v", err)
 	}
 }
@@ -248,7 +255,8 @@ func TestAnAdoptionCoversEveryDirectory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(ds.Remember(filepath.Join(first, MetadataName), hclog.NewNullLogger()), ds.Unlock()); err != nil {
+	if err := errors.Join(ds.Remember(filepath.Join(first, MetadataName), hclog.NewNullLogger()),
+		ds.Unlock()); err != nil {
 		t.Fatal(err)
 	}
 	_, err = PlanAdoption(AdoptConfig{Dirs: []string{first}, Theirs: theirs, ClusterID: theirs.ClusterID()})
@@ -258,7 +266,8 @@ func TestAnAdoptionCoversEveryDirectory(t *testing.T) {
 		t.Fatalf("replicas %v, %v", replicas, err)
 	}
 	moved := filepath.Join(stray.PartitionsDir, replicas[0].Name())
-	if err := errors.Join(os.MkdirAll(filepath.Join(second, stray.PartitionsDir), 0o750), os.Rename(filepath.Join(first, moved), filepath.Join(second, moved))); err != nil {
+	if err := errors.Join(os.MkdirAll(filepath.Join(second, stray.PartitionsDir), 0o750),
+		os.Rename(filepath.Join(first, moved), filepath.Join(second, moved))); err != nil {
 		t.Fatal(err)
 	}
 	a := plan(t, AdoptConfig{Dirs: []string{first, second}, Theirs: theirs, ClusterID: theirs.ClusterID()})
@@ -281,7 +290,8 @@ func TestAnAdoptionKilledBetweenDirectoriesIsFinished(t *testing.T) {
 	theirs := restoredImage(t, base, fsm.UUID{7}.String(), 0x22)
 	for done := range 2 {
 		dirs := []string{left(t, base), left(t, base)}
-		if err := errors.Join(os.RemoveAll(filepath.Join(dirs[0], MetadataName)), os.RemoveAll(filepath.Join(dirs[1], MetadataName))); err != nil {
+		if err := errors.Join(os.RemoveAll(filepath.Join(dirs[0], MetadataName)),
+			os.RemoveAll(filepath.Join(dirs[1], MetadataName))); err != nil {
 			t.Fatal(err)
 		}
 		m, err := readMeta(dirs[done])

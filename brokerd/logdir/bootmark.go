@@ -17,8 +17,8 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// The boot mark distinguishes a killed process from a power failure (docs/internals/formats/broker-meta.md). A killed process
-// loses no writes, because they are in the page cache; a power failure loses whatever was not synced. Each log
+// The boot mark distinguishes a killed process from a power failure (docs/internals/formats/broker-meta.md). A killed
+// process loses no writes, because they are in the page cache; a power failure loses whatever was not synced. Each log
 // directory therefore stores the operating system's boot id. If it is unchanged at the next start, only the process
 // died, and the controller treats that like a clean stop.
 const (
@@ -45,8 +45,8 @@ type bootMark struct {
 // checkBootMarks returns a broker epoch such that all directories have kept every write since then, or UnknownEpoch.
 // Call it before the clean-stop markers are removed and before any log is written.
 //
-// It replaces marks of other boots. If the disk later moved back to its previous machine, such a mark would wrongly look
-// valid. With an empty bootID it removes all marks.
+// It replaces marks of other boots. If the disk later moved back to its previous machine, such a mark would wrongly
+// look valid. With an empty bootID it removes all marks.
 func (ds *Set) checkBootMarks(bootID string) (int64, error) {
 	since := int64(0)
 	for _, d := range ds.Online() {
@@ -103,8 +103,8 @@ func (d *Dir) checkBootMark(bootID string) error {
 	return disk.SyncDir(d.Path)
 }
 
-// distrustCopies removes the complete marks of the logs in each directory that may be a stale copy, or that had failed. It
-// runs before checkBootMarks, which removes the evidence.
+// distrustCopies removes the complete marks of the logs in each directory that may be a stale copy, or that had failed.
+// It runs before checkBootMarks, which removes the evidence.
 func (ds *Set) distrustCopies(logFS vfs.FS, logger hclog.Logger) {
 	for _, d := range ds.Online() {
 		m, marked := readBootMark(filepath.Join(d.Path, bootFile))
@@ -114,10 +114,12 @@ func (ds *Set) distrustCopies(logFS vfs.FS, logger hclog.Logger) {
 		}
 		var removed int
 		if removed, d.Failed = replica.RemoveCompleteMarks(logFS, d.Path); removed > 0 {
-			logger.Warn("log directory was copied or had failed; its logs do not count as complete until they are in sync", "dir", d.Path, "logs", removed)
+			logger.Warn("log directory was copied or had failed; its logs do not count as complete until they are in sync",
+				"dir", d.Path, "logs", removed)
 		}
 		if errors.Is(d.Failed, fs.ErrPermission) {
-			d.Failed = exit.Refused(disk.MakeWritableHint(), "cannot check the logs of a directory that was copied or had failed: %w", d.Failed)
+			d.Failed = exit.Refused(disk.MakeWritableHint(),
+				"cannot check the logs of a directory that was copied or had failed: %w", d.Failed)
 		}
 	}
 }

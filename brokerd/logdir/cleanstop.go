@@ -76,7 +76,8 @@ func (ds *Set) CheckLastStop(bootID string, logFS vfs.FS, logger hclog.Logger) (
 		return stop, err
 	}
 	stop.CleanEpoch, err = ds.consumeCleanStops()
-	// Without a checkpoint, a missing log looks like a new one. The stop then counts as a crash, so that logs are compared.
+	// Without a checkpoint, a missing log looks like a new one.
+	// The stop then counts as a crash, so that logs are compared.
 	unchecked := func(d *Dir) bool { return !d.fresh && !replica.HasCheckpoint(d.Path) }
 	if stop.CleanEpoch >= 0 && stop.IntactSince != UnknownEpoch && slices.ContainsFunc(ds.Online(), unchecked) {
 		stop.CleanEpoch = -1

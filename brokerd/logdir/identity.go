@@ -46,7 +46,8 @@ type meta struct {
 // openMeta reads the identity of dir. For an empty directory it creates one and sets fresh.
 func openMeta(dir string, nodeID int32) (m *meta, fresh bool, err error) {
 	if err := disk.MkdirAll(dir); err != nil {
-		return nil, false, exit.Refused(disk.MakeWritableHint()+"; or set log.dirs", "cannot create the data directory %s: %w", dir, err)
+		return nil, false, exit.Refused(disk.MakeWritableHint()+"; or set log.dirs",
+			"cannot create the data directory %s: %w", dir, err)
 	}
 	m, err = readMeta(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -65,7 +66,9 @@ func readMeta(dir string) (*meta, error) {
 	version, payload, err := disk.ReadSealed(m.path, metaMagic, metaBytesMax)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, &exit.Error{Code: exit.CodeRefused, Cause: fmt.Sprintf("%s is missing: %s is not a broker's data directory", m.path, dir), Fix: "use a directory from the broker's log.dirs", Err: err}
+		return nil, &exit.Error{Code: exit.CodeRefused,
+			Cause: fmt.Sprintf("%s is missing: %s is not a broker's data directory",
+				m.path, dir), Fix: "use a directory from the broker's log.dirs", Err: err}
 	case err != nil:
 		return nil, refuseMeta(m.path, err)
 	}
@@ -180,8 +183,8 @@ func (d *Dir) RaiseLevel(level int32, bootID string) error {
 	return d.markBoot(bootID, since)
 }
 
-// refuseUnsupported fails if a meta file has a level or a version that this build does not support. It ignores all other
-// fields, because a newer build may have added some.
+// refuseUnsupported fails if a meta file has a level or a version that this build does not support. It ignores all
+// other fields, because a newer build may have added some.
 func refuseUnsupported(path string, version uint32, payload []byte) error {
 	if version < metaFormat {
 		return exit.Refused(fsm.DevelopmentBuildFix, "%s %w; nothing was touched", path, fsm.ErrDevelopmentBuild)

@@ -125,7 +125,8 @@ func (ds *Set) check() error {
 	for _, d := range ds.Online() {
 		if twin := byID[d.meta.directory]; twin != nil {
 			return exit.Refused("remove the copy from log.dirs",
-				"%s and %s have the same directory id %s: one is a copy of the other", twin.meta.path, d.meta.path, d.meta.directory)
+				"%s and %s have the same directory id %s: one is a copy of the other",
+				twin.meta.path, d.meta.path, d.meta.directory)
 		}
 		byID[d.meta.directory] = d
 		switch {
@@ -150,7 +151,8 @@ func (ds *Set) check() error {
 // system stay a refusal, because a restart cannot fix them. Other disk errors may be temporary. A full disk
 // keeps its error too, so that the caller of brokerd.Open can wait for space.
 func (d *Dir) cannotStart(why string) error {
-	if errors.Is(d.Failed, fs.ErrPermission) || errors.Is(d.Failed, syscall.ENOTDIR) || errors.Is(d.Failed, syscall.EROFS) || disk.IsFull(d.Failed) {
+	if errors.Is(d.Failed, fs.ErrPermission) || errors.Is(d.Failed, syscall.ENOTDIR) ||
+		errors.Is(d.Failed, syscall.EROFS) || disk.IsFull(d.Failed) {
 		return d.Failed
 	}
 	// Do not wrap d.failed: it is a refusal, which would prevent a restart.
@@ -218,8 +220,8 @@ func lockDirectory(dir string) (*os.File, error) {
 	return f, err
 }
 
-// The log-dirs file lists the directories of the previous process (docs/internals/formats/broker-meta.md). It only serves to
-// detect a directory that the operator left out.
+// The log-dirs file lists the directories of the previous process (docs/internals/formats/broker-meta.md). It only
+// serves to detect a directory that the operator left out.
 const (
 	knownFile  = "log-dirs"
 	knownMagic = "SBLD"
@@ -243,7 +245,8 @@ func (ds *Set) Remember(metadataDir string, logger hclog.Logger) error {
 	}
 	now := ds.knownDirectories(before)
 	if gone := missing(before, now); len(gone) > 0 {
-		logger.Warn("directories were removed from log.dirs; their replicas are offline", "directories", strings.Join(gone, ", "))
+		logger.Warn("directories were removed from log.dirs; their replicas are offline",
+			"directories", strings.Join(gone, ", "))
 	}
 	if slices.Equal(before, now) || len(before) == 0 && len(now) == 1 {
 		return nil

@@ -133,7 +133,8 @@ func TestAForeignDirectoryIsRefused(t *testing.T) {
 	_, err = reopened(t, dirs)
 	wantRefused(t, err, dirs[0], dirs[1], "copy")
 
-	if err := errors.Join(os.Remove(filepath.Join(dirs[1], metaFile)), os.MkdirAll(filepath.Join(dirs[1], "partitions", "x"), 0o750)); err != nil {
+	if err := errors.Join(os.Remove(filepath.Join(dirs[1], metaFile)),
+		os.MkdirAll(filepath.Join(dirs[1], "partitions", "x"), 0o750)); err != nil {
 		t.Fatal(err)
 	}
 	_, err = reopened(t, dirs)
@@ -152,7 +153,8 @@ func TestAForeignDirectoryIsRefused(t *testing.T) {
 func TestABrokerStartsWithoutADirectory(t *testing.T) {
 	dirs := paths(t, "a", "b")
 	broken := func(dir string) {
-		if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Dir(dir), 0o750), os.WriteFile(dir, nil, 0o600)); err != nil {
+		err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Dir(dir), 0o750), os.WriteFile(dir, nil, 0o600))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

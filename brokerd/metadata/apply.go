@@ -26,7 +26,8 @@ func (f *Follower) Entry(e *controllerv1.EntryApplied) error {
 		f.freeze(err)
 		return nil
 	case res.Outcome == fsm.Dropped:
-		return fmt.Errorf("entry at metadata offset %d does not follow the broker's metadata: %w", e.GetFirstMetadataOffset(), res.Mismatch)
+		return fmt.Errorf("entry at metadata offset %d does not follow the broker's metadata: %w",
+			e.GetFirstMetadataOffset(), res.Mismatch)
 	case res.Outcome == fsm.Broken:
 		f.freeze(res.Err)
 		return nil
@@ -148,7 +149,8 @@ func (f *Follower) checkSnapshot(old, img *fsm.Image) error {
 	case theirs.ID == ours && img.NextOffset() >= old.NextOffset(), theirs.Descends(ours):
 		return nil
 	case theirs.ID == ours, old.Lineage().Descends(theirs.ID):
-		return fmt.Errorf("snapshot has lineage %s and next offset %d, this broker has %s and %d: %w", theirs.ID, img.NextOffset(), ours, old.NextOffset(), ErrBehind)
+		return fmt.Errorf("snapshot has lineage %s and next offset %d, this broker has %s and %d: %w",
+			theirs.ID, img.NextOffset(), ours, old.NextOffset(), ErrBehind)
 	default:
 		return &ForeignLineageError{Ours: ours, Theirs: theirs.ID, Dir: f.cfg.Dir}
 	}
@@ -157,7 +159,8 @@ func (f *Follower) checkSnapshot(old, img *fsm.Image) error {
 // maybeWriteImage writes an image in the background once the log has grown by Config.ImageBytes. It writes none after a
 // digest mismatch, so that a restart does not load the bad state.
 func (f *Follower) maybeWriteImage(img *fsm.Image) {
-	if f.store.sinceImage < f.cfg.ImageBytes || f.store.behind.Load() || f.Alarm() != nil || !f.writing.CompareAndSwap(false, true) {
+	if f.store.sinceImage < f.cfg.ImageBytes || f.store.behind.Load() ||
+		f.Alarm() != nil || !f.writing.CompareAndSwap(false, true) {
 		return
 	}
 	f.storeMu.Lock()

@@ -56,7 +56,8 @@ func mustSame(t *testing.T, got, want *fsm.Image) {
 	case got == nil:
 		t.Fatal("no image")
 	case got.NextOffset() != want.NextOffset() || got.Digest() != want.Digest():
-		t.Fatalf("image at %d with digest %s, want %d with %s", got.NextOffset(), got.Digest(), want.NextOffset(), want.Digest())
+		t.Fatalf("image at %d with digest %s, want %d with %s",
+			got.NextOffset(), got.Digest(), want.NextOffset(), want.Digest())
 	}
 }
 
@@ -129,7 +130,9 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 	first := h.change(1)
 	afterFirst := h.img
 	second := h.change(2)
-	if err := follow(t, dir, 0, func(f *Follower) error { return errors.Join(f.Snapshot(base), f.Entry(first), f.Entry(second)) }); err != nil {
+	if err := follow(t, dir, 0, func(f *Follower) error {
+		return errors.Join(f.Snapshot(base), f.Entry(first), f.Entry(second))
+	}); err != nil {
 		t.Fatal(err)
 	}
 	path := logFile(t, dir)

@@ -12,7 +12,8 @@ import (
 
 // FuzzFrames checks that frames decoded from arbitrary bytes survive a round trip.
 func FuzzFrames(f *testing.F) {
-	one, err := appendFrame(nil, &controllerv1.EntryApplied{FirstMetadataOffset: 7, ControllerEpoch: 3, Envelope: []byte("envelope")})
+	one, err := appendFrame(nil,
+		&controllerv1.EntryApplied{FirstMetadataOffset: 7, ControllerEpoch: 3, Envelope: []byte("envelope")})
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -46,13 +46,17 @@ func (h *history) claim() *controllerv1.EntryApplied {
 	rec := &metadatav1.Record{Kind: &metadatav1.Record_ControllerClaimed{ControllerClaimed: &metadatav1.ControllerClaimed{
 		NodeId: 101, DirectoryId: uuid(2).Bytes(), IncarnationId: uuid(3).Bytes(), Nonce: uuid(4).Bytes(),
 	}}}
-	env := &metadatav1.Envelope{Format: 1, ClusterId: testCluster, Lineage: h.img.Lineage().ID.Proto(), Batches: []*metadatav1.Batch{batch(h.img, rec)}}
+	env := &metadatav1.Envelope{
+		Format: 1, ClusterId: testCluster, Lineage: h.img.Lineage().ID.Proto(),
+		Batches: []*metadatav1.Batch{batch(h.img, rec)},
+	}
 	return h.apply(env, h.img.ControllerEpoch()+h.img.EpochBase()+1)
 }
 
 func batch(img *fsm.Image, records ...*metadatav1.Record) *metadatav1.Batch {
 	return &metadatav1.Batch{
-		TimeMs: img.LastBatchTimeMs() + 1, RequestId: uuid(9).Bytes(), Cause: &metadatav1.Cause{Principal: "controller", RequestKind: "Test"},
+		TimeMs: img.LastBatchTimeMs() + 1, RequestId: uuid(9).Bytes(),
+		Cause:  &metadatav1.Cause{Principal: "controller", RequestKind: "Test"},
 		Reason: &metadatav1.Reason{Code: "test", Text: "a test"}, Records: records,
 	}
 }

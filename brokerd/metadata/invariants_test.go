@@ -11,7 +11,8 @@ import (
 func TestAssertionsFire(t *testing.T) {
 	imageAt := func(next int64) *fsm.Image {
 		img, err := fsm.Genesis(&metadatav1.LineageStarted{
-			ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(), NextMetadataOffset: next,
+			ClusterId: fsm.UUID{1}.String(),
+			Lineage:   fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(), NextMetadataOffset: next,
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -61,7 +61,8 @@ func (s *store) newestImage(images []name) (_ *fsm.Image, skipped, _ error) {
 // replay folds the entries after img and leaves the last log file open for appending.
 func (s *store) replay(img *fsm.Image, logs []name) (*fsm.Image, error) {
 	for i, n := range logs {
-		if n.lineage != img.Lineage().ID.Number || (i+1 < len(logs) && logs[i+1].lineage == n.lineage && logs[i+1].next <= img.NextOffset()) {
+		if n.lineage != img.Lineage().ID.Number ||
+			(i+1 < len(logs) && logs[i+1].lineage == n.lineage && logs[i+1].next <= img.NextOffset()) {
 			continue
 		}
 		next, whole, err := s.replayFile(img, s.path(n.String()))
@@ -149,7 +150,8 @@ func (s *store) cut(path string, why error) error {
 		return fmt.Errorf("truncate metadata log: %w", err)
 	}
 	rest := info.Size() - s.size
-	s.logger.Warn("truncating damaged metadata log; the rest will be fetched from the quorum", "path", path, "position", s.size, "bytes", rest, "reason", why)
+	s.logger.Warn("truncating damaged metadata log; the rest will be fetched from the quorum",
+		"path", path, "position", s.size, "bytes", rest, "reason", why)
 	if rest > frameHeader+payloadMax || !errors.Is(why, errTorn) {
 		if err := keepCopy(s.file, s.size, path+".cut"); err != nil {
 			return err
@@ -180,7 +182,8 @@ func fold(img *fsm.Image, e *controllerv1.EntryApplied) (fsm.Result, error) {
 	if err != nil {
 		return fsm.Result{}, fmt.Errorf("entry at metadata offset %d: %w", e.GetFirstMetadataOffset(), err)
 	}
-	return fsm.Follow(img, fsm.Entry{Envelope: env, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()}), nil
+	return fsm.Follow(img,
+		fsm.Entry{Envelope: env, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()}), nil
 }
 
 // reason returns the error of an entry that was not applied.

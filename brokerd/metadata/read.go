@@ -37,7 +37,8 @@ func ReadImage(dir string) (img *fsm.Image, trouble, err error) {
 			continue
 		}
 		if n.next > img.NextOffset() {
-			return img, fmt.Errorf("%s: metadata offsets %d to %d are missing before this file", s.path(n.String()), img.NextOffset(), n.next-1), nil
+			return img, fmt.Errorf("%s: metadata offsets %d to %d are missing before this file",
+				s.path(n.String()), img.NextOffset(), n.next-1), nil
 		}
 		img, err = foldFile(img, s.path(n.String()))
 		if err != nil && (i+1 < len(logs) || !errors.Is(err, errTorn)) {

@@ -32,7 +32,8 @@ func TestReadLogGoesOnBehindADamagedFile(t *testing.T) {
 	writeLog(t, dir, 1)
 	writeLog(t, dir, 3, 0, 0, 0)
 	writeLog(t, dir, 5)
-	if err := os.WriteFile(filepath.Join(dir, name{lineage: 1, next: 4, suffix: logSuffix}.String()), []byte("no log"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, name{lineage: 1, next: 4, suffix: logSuffix}.String()),
+		[]byte("no log"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	var offsets []int64

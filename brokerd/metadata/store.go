@@ -88,7 +88,8 @@ func (s *store) skipIfFull(err error) error {
 		return err
 	}
 	if !s.behind.Swap(true) {
-		s.logger.Warn("no space for the metadata log; keeping the metadata in memory until space is freed", "dir", s.dir, "error", err)
+		s.logger.Warn("no space for the metadata log; keeping the metadata in memory until space is freed",
+			"dir", s.dir, "error", err)
 	}
 	return nil
 }

@@ -21,12 +21,15 @@ func (h *history) topic(name string, id byte) *controllerv1.EntryApplied {
 	return h.record(
 		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: name, TopicId: uuid(id).Bytes()}}},
 		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
-			TopicId: uuid(id).Bytes(), Replicas: []int32{1}, EligibleLeaderReplicas: []int32{1}, Leader: -1, Directories: [][]byte{make([]byte, 16)},
+			TopicId: uuid(id).Bytes(), Replicas: []int32{1}, EligibleLeaderReplicas: []int32{1},
+			Leader: -1, Directories: [][]byte{make([]byte, 16)},
 		}}})
 }
 
 func (h *history) remove(id byte) *controllerv1.EntryApplied {
-	return h.record(&metadatav1.Record{Kind: &metadatav1.Record_RemoveTopic{RemoveTopic: &metadatav1.RemoveTopic{TopicId: uuid(id).Bytes()}}})
+	return h.record(&metadatav1.Record{
+		Kind: &metadatav1.Record_RemoveTopic{RemoveTopic: &metadatav1.RemoveTopic{TopicId: uuid(id).Bytes()}},
+	})
 }
 
 // listener is a subscriber that records topic changes.
@@ -75,7 +78,8 @@ func TestASubscriberSeesEachChangeOnce(t *testing.T) {
 		&metadatav1.Record{Kind: &metadatav1.Record_RemoveTopic{RemoveTopic: &metadatav1.RemoveTopic{TopicId: uuid(21).Bytes()}}},
 		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "one", TopicId: uuid(22).Bytes()}}},
 		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
-			TopicId: uuid(22).Bytes(), Replicas: []int32{1}, EligibleLeaderReplicas: []int32{1}, Leader: -1, Directories: [][]byte{make([]byte, 16)},
+			TopicId: uuid(22).Bytes(), Replicas: []int32{1}, EligibleLeaderReplicas: []int32{1},
+			Leader: -1, Directories: [][]byte{make([]byte, 16)},
 		}}})
 	if err := errors.Join(f.Entry(again), f.Entry(again)); err != nil { // the duplicate is ignored
 		t.Fatal(err)

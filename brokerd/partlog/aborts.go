@@ -116,8 +116,8 @@ func (l *Log) listAborted(v *view, info ReadInfo, region span) ([]AbortedTxn, er
 }
 
 // abortsOf returns the index of segment number i. On first use it verifies the file, and rebuilds the index if the file
-// is missing, stale or damaged. The segment's index says whether the segment needs the file, so a lost one is never taken
-// for "no aborts".
+// is missing, stale or damaged. The segment's index says whether the segment needs the file, so a lost one is never
+// taken for "no aborts".
 func (l *Log) abortsOf(v *view, i int) (*abortIndex, error) {
 	s := v.segments[i]
 	if x := s.aborts.Load(); x != nil {
@@ -185,7 +185,8 @@ func (l *Log) rebuildAborts(v *view, i int) (*abortIndex, error) {
 			}
 		})
 		if err == nil && s != v.active() && reached != v.segments[k+1].base {
-			err = fmt.Errorf("%w: segment %d ends at offset %d, expected %d", ErrCorruptBatch, s.base, reached, v.segments[k+1].base)
+			err = fmt.Errorf("%w: segment %d ends at offset %d, expected %d",
+				ErrCorruptBatch, s.base, reached, v.segments[k+1].base)
 		}
 		if err != nil {
 			return nil, err
@@ -239,14 +240,17 @@ func decodeAbortEntry(b []byte) abortEntry {
 
 // decodeAborts decodes the body of the file, and checks that it belongs to a segment with this base offset and size.
 func decodeAborts(b []byte, base, logBytes int64) (*abortIndex, error) {
-	if len(b) < abortedHeadBytes || (len(b)-abortedHeadBytes)%abortEntryBytes != 0 || int64At(b, 0) != base || int64At(b, 1) != logBytes || int64At(b, 2) < 0 {
-		return nil, fmt.Errorf("%w: the aborted transactions do not belong to segment %d with %d bytes", disk.ErrDamaged, base, logBytes)
+	if len(b) < abortedHeadBytes || (len(b)-abortedHeadBytes)%abortEntryBytes != 0 ||
+		int64At(b, 0) != base || int64At(b, 1) != logBytes || int64At(b, 2) < 0 {
+		return nil, fmt.Errorf("%w: the aborted transactions do not belong to segment %d with %d bytes",
+			disk.ErrDamaged, base, logBytes)
 	}
 	entries := make([]abortEntry, (len(b)-abortedHeadBytes)/abortEntryBytes)
 	after := base - 1
 	for i := range entries {
 		e := decodeAbortEntry(b[abortedHeadBytes+i*abortEntryBytes:])
-		if e.ProducerID < 0 || e.FirstOffset < 0 || e.markerOffset <= max(after, e.FirstOffset) || e.undecided < 0 || e.undecided-1 > e.markerOffset {
+		if e.ProducerID < 0 || e.FirstOffset < 0 || e.markerOffset <= max(after, e.FirstOffset) ||
+			e.undecided < 0 || e.undecided-1 > e.markerOffset {
 			return nil, fmt.Errorf("%w: aborted transaction %d has invalid offsets", disk.ErrDamaged, i)
 		}
 		entries[i], after = e, e.markerOffset
@@ -265,7 +269,8 @@ func (s *segment) readAborts(size int64) (*abortIndex, error) {
 
 // writeAborts writes the index of the segment's first size bytes, without an fsync.
 func (s *segment) writeAborts(x *abortIndex, size int64) error {
-	return writeSmallFile(s.opts.FS, segmentFile(s.dir, s.base, abortedSuffix), abortedMagic, x.encode(s.base, size), false)
+	return writeSmallFile(s.opts.FS, segmentFile(s.dir, s.base, abortedSuffix),
+		abortedMagic, x.encode(s.base, size), false)
 }
 
 // onAbortsFile returns an index like x that reads its entries from the segment's verified file.

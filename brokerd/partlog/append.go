@@ -57,7 +57,8 @@ func (l *Log) checkFromClient(h recordbatch.Header, size int) error {
 	case size > l.opts.MaxBatchBytes:
 		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrBatchTooLarge, size, l.opts.MaxBatchBytes)
 	case h.RecordCount == 0 || h.RecordCount-1 != h.LastOffsetDelta:
-		return fmt.Errorf("%w: record count %d does not match last offset delta %d", ErrCorruptBatch, h.RecordCount, h.LastOffsetDelta)
+		return fmt.Errorf("%w: record count %d does not match last offset delta %d",
+			ErrCorruptBatch, h.RecordCount, h.LastOffsetDelta)
 	case h.IsControl():
 		return fmt.Errorf("%w: control batch from a client", ErrCorruptBatch)
 	}
@@ -175,7 +176,8 @@ func (l *Log) checkFromLeader(batches []byte, leaderEpoch int32) ([]recordbatch.
 		case err != nil:
 			return headers, err
 		case h.BaseOffset != next:
-			return headers, fmt.Errorf("%w: batch starts at offset %d, but the log ends at %d", ErrNonContiguous, h.BaseOffset, next)
+			return headers, fmt.Errorf("%w: batch starts at offset %d, but the log ends at %d",
+				ErrNonContiguous, h.BaseOffset, next)
 		case h.LeaderEpoch < newest || h.LeaderEpoch > leaderEpoch:
 			return headers, fmt.Errorf("%w: batch at offset %d has epoch %d, want at least the log's epoch %d and at most the leader's epoch %d",
 				ErrLeaderEpoch, h.BaseOffset, h.LeaderEpoch, newest, leaderEpoch)
@@ -187,7 +189,8 @@ func (l *Log) checkFromLeader(batches []byte, leaderEpoch int32) ([]recordbatch.
 	return headers, nil
 }
 
-// fitInSegment returns the number and total size of the leading batches that fit in one segment. They need only one write.
+// fitInSegment returns the number and total size of the leading batches that fit in one segment.
+// They need only one write.
 func (l *Log) fitInSegment(headers []recordbatch.Header) (n int, size int64) {
 	active, nowMs := l.view.Load().active(), l.opts.Now().UnixMilli()
 	if active.full(headers[0], 0, nowMs) {

@@ -19,9 +19,11 @@ func parseHeader(b []byte) (recordbatch.Header, error) {
 		// The cause is not wrapped: on disk, an old magic means damage and not an old client.
 		return h, fmt.Errorf("%w: %s", ErrCorruptBatch, err.Error())
 	case h.BaseOffset < 0 || h.LastOffsetDelta < 0 || h.BaseOffset > math.MaxInt64-int64(h.LastOffsetDelta)-1:
-		return h, fmt.Errorf("%w: invalid base offset %d or last offset delta %d", ErrCorruptBatch, h.BaseOffset, h.LastOffsetDelta)
+		return h, fmt.Errorf("%w: invalid base offset %d or last offset delta %d",
+			ErrCorruptBatch, h.BaseOffset, h.LastOffsetDelta)
 	case h.RecordCount < 0 || int64(h.RecordCount) > int64(h.LastOffsetDelta)+1:
-		return h, fmt.Errorf("%w: invalid record count %d for %d offsets", ErrCorruptBatch, h.RecordCount, int64(h.LastOffsetDelta)+1)
+		return h, fmt.Errorf("%w: invalid record count %d for %d offsets",
+			ErrCorruptBatch, h.RecordCount, int64(h.LastOffsetDelta)+1)
 	}
 	return h, nil
 }
@@ -33,7 +35,8 @@ func checkCRC(h recordbatch.Header, b []byte) error {
 
 func compareCRC(h recordbatch.Header, got uint32) error {
 	if got != h.CRC {
-		return fmt.Errorf("%w: offsets %d to %d have checksum %08x, header says %08x", ErrCorruptBatch, h.BaseOffset, h.LastOffset(), got, h.CRC)
+		return fmt.Errorf("%w: offsets %d to %d have checksum %08x, header says %08x",
+			ErrCorruptBatch, h.BaseOffset, h.LastOffset(), got, h.CRC)
 	}
 	return nil
 }

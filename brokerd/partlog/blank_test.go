@@ -18,7 +18,8 @@ func leadIdle(t *testing.T, disk vfs.FS, epoch int32) {
 	l := mustOpen(t, small(disk))
 	_, retained := l.Retain(partlog.RetentionPolicy{Age: -1, Bytes: -1}, clock)
 	_, read := l.Read(l.EndOffset(), 100, math.MaxInt64, true)
-	wantError(t, errors.Join(retained, read, l.AssignEpoch(epoch, l.EndOffset()), l.Flush(), l.TruncateTo(l.EndOffset())), nil)
+	wantError(t,
+		errors.Join(retained, read, l.AssignEpoch(epoch, l.EndOffset()), l.Flush(), l.TruncateTo(l.EndOffset())), nil)
 	if found, end := l.EndOffsetForEpoch(epoch); found != epoch || end != l.EndOffset() || l.Recovered().Unclean {
 		t.Fatalf("%s; epoch %d ends at (%d, %d)", l.Recovered(), epoch, found, end)
 	}
@@ -90,7 +91,8 @@ func TestALogThatCannotCreateItsFilesStaysUsable(t *testing.T) {
 			restarted := l.TruncateFullyAndStartAt(7)
 			_, appended := l.Append(batchOf(t, 1, 1, 0, nil), 0, partlog.AppendOptions{})
 			for _, err := range []error{restarted, appended} {
-				if !errors.Is(err, errno) || errors.Is(err, partlog.ErrStorage) || errors.Is(err, partlog.ErrNoSpace) != (errno == syscall.ENOSPC) {
+				if !errors.Is(err, errno) || errors.Is(err, partlog.ErrStorage) ||
+					errors.Is(err, partlog.ErrNoSpace) != (errno == syscall.ENOSPC) {
 					t.Fatalf("%v for %s: got %v", errno, file, err)
 				}
 			}

@@ -87,7 +87,8 @@ func TestCrashAtEveryWriteOfPrepareClose(t *testing.T) {
 			opts := options(disk)
 			opts.IndexIntervalBytes = test.interval
 			s := &story{t: t, opts: opts, l: mustOpen(t, opts)}
-			wantError(t, errors.Join(s.append(2, 1), s.append(2, 1), s.reopen(), s.moveStart(int64(test.start)), s.append(2, 2)), nil)
+			wantError(t,
+				errors.Join(s.append(2, 1), s.append(2, 1), s.reopen(), s.moveStart(int64(test.start)), s.append(2, 2)), nil)
 			disk.CutAfter(cut)
 			partlog.PrepareClose([]*partlog.Log{s.l}, 1)
 			if done = s.l.Close() == nil; done {
@@ -113,7 +114,8 @@ func TestPrepareCloseWritesTwoFilesForATinyLog(t *testing.T) {
 		return nil
 	})
 	wantError(t, errors.Join(s.prepareClose(), s.reopen()), nil)
-	if want := []string{"create leader-epochs", "write leader-epochs", "write partition.meta"}; !slices.Equal(changes, want) {
+	want := []string{"create leader-epochs", "write leader-epochs", "write partition.meta"}
+	if !slices.Equal(changes, want) {
 		t.Errorf("got %q, want %q", changes, want)
 	}
 	checkProducer(t, s.l, readAll(t, s.l))

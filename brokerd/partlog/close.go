@@ -107,9 +107,9 @@ const bulkWorkers = 8
 // PrepareClose does the disk work of Close for many logs at once. Close needs up to nine fsyncs for each changed log,
 // which takes over 30 s for 10,000 logs. PrepareClose needs three syncs for each file system.
 //
-// It skips a file system with fewer than minLogs changed logs, because a sync of a file system also waits for the writes
-// of other programs. It also skips logs whose FS is not a BulkSyncer. The caller must still call Close on every log:
-// Close does the work for skipped logs, and returns any error that occurred here.
+// It skips a file system with fewer than minLogs changed logs, because a sync of a file system also waits for the
+// writes of other programs. It also skips logs whose FS is not a BulkSyncer. The caller must still call Close on every
+// log: Close does the work for skipped logs, and returns any error that occurred here.
 func PrepareClose(logs []*Log, minLogs int) {
 	byDevice := map[uint64][]*closingLog{}
 	for _, l := range logs {
@@ -149,8 +149,8 @@ type closingLog struct {
 //	writeFiles         all records; old, new or damaged small files; and the old partition.meta
 //	markClean          all records, the new small files, and the old, new or damaged partition.meta
 //
-// It overwrites most files in place, because a new file and a rename cost several times as much. Open rebuilds a damaged
-// file from the records.
+// It overwrites most files in place, because a new file and a rename cost several times as much. Open rebuilds a
+// damaged file from the records.
 //
 // Every log stays locked through all steps, so that no append makes the files outdated.
 func prepareDevice(logs []*closingLog) {
@@ -197,7 +197,8 @@ func (l *closingLog) stageFiles() error {
 		return nil
 	}
 	if l.epochsUnsaved {
-		if err := writeTmp(l.opts.FS, filepath.Join(l.dir, epochsName+tmpSuffix), sealEnvelope(epochsMagic, v.epochs.encode()), false); err != nil {
+		if err := writeTmp(l.opts.FS, filepath.Join(l.dir, epochsName+tmpSuffix),
+			sealEnvelope(epochsMagic, v.epochs.encode()), false); err != nil {
 			return err
 		}
 	}

@@ -223,7 +223,8 @@ func (c *compaction) run() error {
 		return c.checkConflict(err)
 	}
 	segments := c.v.from(c.v.start)
-	// Until Retain has deleted the segments below the log start offset, a replay finds their records and needs their markers.
+	// Until Retain has deleted the segments below the log start offset, a replay finds their records and needs their
+	// markers.
 	c.remains, c.keepMarkers = map[int64]txnRemains{}, c.p.KeepTombstones || len(segments) < len(c.v.segments)
 	segments = segments[:len(segments)-1]
 	for len(segments) > 0 && segments[0].base < c.end {
@@ -240,7 +241,8 @@ func (c *compaction) run() error {
 	return nil
 }
 
-// checkConflict returns errLogChanged instead of err if the log has changed concurrently, because read errors are then expected.
+// checkConflict returns errLogChanged instead of err if the log has changed concurrently, because read errors are then
+// expected.
 func (c *compaction) checkConflict(err error) error {
 	if err == nil || errors.Is(err, ErrStorage) || c.logChanged() == nil {
 		return err

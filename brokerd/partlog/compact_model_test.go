@@ -40,7 +40,9 @@ func (m *cleanMachine) Append(t *rapid.T) {
 			pairs[i][1] = "-"
 		}
 	}
-	o := recordbatch.BuildOptions{Codec: rapid.SampledFrom([]recordbatch.Codec{recordbatch.CodecNone, recordbatch.CodecSnappy}).Draw(t, "codec")}
+	o := recordbatch.BuildOptions{
+		Codec: rapid.SampledFrom([]recordbatch.Codec{recordbatch.CodecNone, recordbatch.CodecSnappy}).Draw(t, "codec"),
+	}
 	if _, known := m.epochs[m.epoch]; !known {
 		m.epochs[m.epoch] = m.l.EndOffset()
 	}
@@ -140,7 +142,8 @@ func TestACleanedLogIsAMap(t *testing.T) {
 		m.opts.Now = func() time.Time { return m.now }
 		m.Reopen(t)
 		actions := map[string]func(*rapid.T){
-			"append": m.Append, "append more": m.Append, "append still more": m.Append, "high watermark": m.Advance, "clean": m.Clean,
+			"append": m.Append, "append more": m.Append, "append still more": m.Append,
+			"high watermark": m.Advance, "clean": m.Clean,
 			"clean again": m.Clean, "truncate": m.Truncate, "retain": m.Retain, "wait": m.Wait, "reopen": m.Reopen,
 			"kill": m.Kill, "power cut": m.PowerCut, "": m.Check,
 		}
@@ -167,7 +170,8 @@ func cleanStory(t fatalf, disk *partlogtest.CrashFS) (before, after book, flushe
 				pairs[1][1] = "-"
 			}
 			after = before.with(at, epoch, pairs...)
-			if _, err := l.Append(keyed(t, recordbatch.BuildOptions{}, pairs...), epoch, partlog.AppendOptions{LogAppendTimeMs: -1}); err != nil {
+			_, err := l.Append(keyed(t, recordbatch.BuildOptions{}, pairs...), epoch, partlog.AppendOptions{LogAppendTimeMs: -1})
+			if err != nil {
 				return err
 			}
 			before = after
@@ -226,7 +230,8 @@ func TestCrashAtEveryWriteOfACleaning(t *testing.T) {
 				floor = max(floor, min(endOf(before), endOf(after)))
 			}
 			if first, second := before.check(l), after.check(l); first != nil && second != nil || l.EndOffset() < floor {
-				t.Fatalf("before change %d, %s: ends at %d, at least %d was written: %v; %v\n%s\n%s", cut, how, l.EndOffset(), floor, first, second, l.Recovered(), show(t, l))
+				t.Fatalf("before change %d, %s: ends at %d, at least %d was written: %v; %v\n%s\n%s",
+					cut, how, l.EndOffset(), floor, first, second, l.Recovered(), show(t, l))
 			}
 			checkFloor(t, l, before)
 			goOnCleaning(t, l, opts, cut%2 == 0)

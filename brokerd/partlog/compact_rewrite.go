@@ -108,8 +108,8 @@ func (r *segmentWriter) fill(segments []*segment) (n int, err error) {
 	return n, errors.Join(r.file.Sync(), r.file.SetModTime(written))
 }
 
-// compactBatch compacts one batch. It writes the records that remain. If none remains, it keeps only the header if duplicate
-// detection needs it, and otherwise adds the offsets to a placeholder.
+// compactBatch compacts one batch. It writes the records that remain. If none remains, it keeps only the header if
+// duplicate detection needs it, and otherwise adds the offsets to a placeholder.
 //
 // Removing a tombstone takes two compactions. With delete.retention.ms set to one day:
 //
@@ -131,10 +131,11 @@ func (r *segmentWriter) compactBatch(h recordbatch.Header, batch []byte) error {
 		var err error
 		now := r.l.opts.Now()
 		horizon := deleteHorizon(h)
-		kept, err = r.p.Filter(batch, now.Add(r.p.TombstoneAge).UnixMilli(), func(offset int64, key []byte, tombstone bool) bool {
-			expired := tombstone && !r.p.KeepTombstones && horizon != noTimestamp && horizon <= now.UnixMilli()
-			return offset == h.LastOffset() && r.isLast(h) || !expired && !r.latest.superseded(offset, key)
-		})
+		kept, err = r.p.Filter(batch,
+			now.Add(r.p.TombstoneAge).UnixMilli(), func(offset int64, key []byte, tombstone bool) bool {
+				expired := tombstone && !r.p.KeepTombstones && horizon != noTimestamp && horizon <= now.UnixMilli()
+				return offset == h.LastOffset() && r.isLast(h) || !expired && !r.latest.superseded(offset, key)
+			})
 		if err != nil {
 			return fmt.Errorf("%w: records from offset %d: %w", ErrCorruptBatch, h.BaseOffset, err)
 		}
@@ -325,7 +326,8 @@ func (r *segmentWriter) compactMarker(h recordbatch.Header, batch []byte) error 
 	switch {
 	case remains == recordsKept:
 	case horizon == noTimestamp:
-		marked, err := r.p.Filter(batch, now.Add(r.p.TombstoneAge).UnixMilli(), func(int64, []byte, bool) bool { return true })
+		marked, err := r.p.Filter(batch, now.Add(r.p.TombstoneAge).UnixMilli(),
+			func(int64, []byte, bool) bool { return true })
 		if err != nil {
 			return fmt.Errorf("%w: marker at offset %d: %w", ErrCorruptBatch, h.BaseOffset, err)
 		}
@@ -337,8 +339,9 @@ func (r *segmentWriter) compactMarker(h recordbatch.Header, batch []byte) error 
 	return r.keepUnchanged(h, batch)
 }
 
-// keepUnchanged keeps a batch with all its records. An abort marker keeps its entry in the index, and only then: without
-// the entry clients would show aborted records, and without the marker they would skip the producer's later commits.
+// keepUnchanged keeps a batch with all its records. An abort marker keeps its entry in the index, and only then:
+// without the entry clients would show aborted records, and without the marker they would skip the producer's later
+// commits.
 func (r *segmentWriter) keepUnchanged(h recordbatch.Header, batch []byte) error {
 	if entry, aborted := r.abortOf(h); aborted && entry.markerOffset == h.BaseOffset {
 		r.aborts = append(r.aborts, entry)

@@ -130,7 +130,8 @@ func (l *Log) swap(c *compaction, group []*segment, s *segment) error {
 	defer l.writer.unlock()
 	l.generation.Add(1)
 	defer func() { c.generation = l.generation.Add(1) }()
-	if err := l.opts.FS.Rename(segmentFile(l.dir, s.base, cleanedSuffix), segmentFile(l.dir, s.base, logSuffix)); err != nil {
+	err := l.opts.FS.Rename(segmentFile(l.dir, s.base, cleanedSuffix), segmentFile(l.dir, s.base, logSuffix))
+	if err != nil {
 		return err
 	}
 	v := l.view.Load()
@@ -181,8 +182,8 @@ func (l *Log) markCleaned(upTo int64, generation uint64) error {
 	return l.maybeEndCleaning()
 }
 
-// lowerCleanedOffset lowers CleanedOffset to end before a truncation, so that records appended later count as dirty. l.disk must
-// be held.
+// lowerCleanedOffset lowers CleanedOffset to end before a truncation, so that records appended later count as dirty.
+// l.disk must be held.
 func (l *Log) lowerCleanedOffset(end int64) error {
 	if l.cleaning.Load() > end {
 		if err := l.writeCleaning(end); err != nil {
@@ -251,12 +252,14 @@ func (m cleanedMark) replaced(name string) bool {
 	return false
 }
 
-// cleaningName is the file with the offset up to which an unfinished compaction has read its keys. From its first segment
-// on, that compaction removes older values in favour of those records, but it advances CleanedOffset only at its end.
+// cleaningName is the file with the offset up to which an unfinished compaction has read its keys. From its first
+// segment on, that compaction removes older values in favour of those records, but it advances CleanedOffset only at
+// its end.
 const cleaningName = "cleaning"
 
-// TruncationFloor returns the lowest offset to which the log can be truncated without losing keys. Compaction has removed
-// older values of the keys below it. It is above CleanedOffset during a compaction, and after an interrupted one.
+// TruncationFloor returns the lowest offset to which the log can be truncated without losing keys. Compaction has
+// removed older values of the keys below it.
+// It is above CleanedOffset during a compaction, and after an interrupted one.
 func (l *Log) TruncationFloor() int64 {
 	cleaning := l.cleaning.Load() // first, because markCleaned resets it last
 	return max(cleaning, l.cleaned.Load())
@@ -278,7 +281,8 @@ func (c *compaction) raiseFloor() error {
 
 // writeCleaning stores Log.cleaning. l.disk must be held.
 func (l *Log) writeCleaning(offset int64) error {
-	if err := writeFixedFile(l.opts.FS, filepath.Join(l.dir, cleaningName), cleanedMagic, cleanedMark{upTo: offset}.encode()); err != nil {
+	err := writeFixedFile(l.opts.FS, filepath.Join(l.dir, cleaningName), cleanedMagic, cleanedMark{upTo: offset}.encode())
+	if err != nil {
 		return err
 	}
 	l.cleaning.Store(offset)

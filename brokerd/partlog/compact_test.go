@@ -162,7 +162,9 @@ func TestARecordIsReadPastAHole(t *testing.T) {
 		offset, upTo, first, next int64
 		maxBytes                  int
 	}{{0, 21, 19, 20, 1}, {7, 21, 19, 20, 61}, {7, 21, 19, 20, 1000}, {0, 19, 0, 19, 1000}, {19, 21, 19, 20, 1}, {20, 21, 20, 21, 1}} {
-		info, err := k.l.ReadWith(partlog.ReadRequest{Offset: row.offset, MaxBytes: row.maxBytes, UpTo: row.upTo, MinOneBatch: true, SkipEmpty: true})
+		info, err := k.l.ReadWith(partlog.ReadRequest{
+			Offset: row.offset, MaxBytes: row.maxBytes, UpTo: row.upTo, MinOneBatch: true, SkipEmpty: true,
+		})
 		if err != nil || info.FirstOffset != row.first || info.NextOffset != row.next || firstOf(info.Records) != row.first {
 			t.Errorf("%+v: got %d to %d, %v", row, info.FirstOffset, info.NextOffset, err)
 		}
@@ -331,7 +333,8 @@ func TestCleanStopsWhereItMust(t *testing.T) {
 		if done := mustClean(t, k.l, p); done.UpTo != 17 {
 			t.Fatalf("cleaned up to %d", done.UpTo)
 		}
-		if got := show(t, k.l); !strings.Contains(got, "17-17@1: k7=17\n") || strings.Contains(got, "k6=6\n") || !strings.Contains(got, "k7=7\n") {
+		got := show(t, k.l)
+		if !strings.Contains(got, "17-17@1: k7=17\n") || strings.Contains(got, "k6=6\n") || !strings.Contains(got, "k7=7\n") {
 			t.Errorf("holds\n%s", got)
 		}
 		k.check()
@@ -367,7 +370,8 @@ func TestRepeatsAreKnownAfterACleaning(t *testing.T) {
 	k := newKeyedLog(t)
 	var sent [][]byte
 	for i := range 12 {
-		b := keyed(t, recordbatch.BuildOptions{Producer: &recordbatch.Producer{ID: 9, BaseSequence: int32(2 * i)}}, [2]string{"a", "1"}, [2]string{"b", "2"})
+		b := keyed(t, recordbatch.BuildOptions{Producer: &recordbatch.Producer{ID: 9, BaseSequence: int32(2 * i)}},
+			[2]string{"a", "1"}, [2]string{"b", "2"})
 		sent = append(sent, bytes.Clone(b))
 		mustAppend(t, k.l, b, 1)
 	}

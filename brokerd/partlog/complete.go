@@ -14,16 +14,16 @@ import (
 // durable records are lost, before it repairs the log. A second crash therefore cannot hide the loss.
 const completeName = "complete"
 
-// removingName is the name of the complete mark until its removal is durable. If the process is killed before that, the next
-// Open finds this name and syncs the directory. A power cut could otherwise bring the mark back, after records that it
-// does not cover.
+// removingName is the name of the complete mark until its removal is durable. If the process is killed before that, the
+// next Open finds this name and syncs the directory. A power cut could otherwise bring the mark back, after records
+// that it does not cover.
 const removingName = completeName + ".removing"
 
 // Complete reports whether the log has the complete mark.
 func (l *Log) Complete() bool { return l.complete.Load() }
 
-// SetComplete durably creates or removes the complete mark. It flushes the log before it creates the mark. If the error is
-// not ErrStorage, Complete has not changed.
+// SetComplete durably creates or removes the complete mark. It flushes the log before it creates the mark. If the error
+// is not ErrStorage, Complete has not changed.
 func (l *Log) SetComplete(complete bool) error {
 	l.disk.lock()
 	defer l.disk.unlock()
@@ -74,8 +74,8 @@ func (l *Log) removeCompleteMarkAfterLoss() error {
 	return l.removeCompleteMark()
 }
 
-// RemoveCompleteMark durably removes the complete mark of the log in dir, and reports whether it had one. The log must not
-// be open. A nil fsys is OSFS.
+// RemoveCompleteMark durably removes the complete mark of the log in dir, and reports whether it had one. The log must
+// not be open. A nil fsys is OSFS.
 func RemoveCompleteMark(fsys vfs.FS, dir string) (had bool, err error) {
 	if fsys == nil {
 		fsys = vfs.OSFS{}

@@ -106,7 +106,8 @@ func TestAppendsThatWaitShareAnFsync(t *testing.T) {
 	for range writers {
 		wg.Go(func() {
 			info, err := l.Append(batchOf(t, 1, 10, 0, nil), 0, partlog.AppendOptions{})
-			if err = errors.Join(err, l.Flush()); err != nil || l.FlushedOffset() <= info.LastOffset || l.EndOffset() <= info.LastOffset {
+			err = errors.Join(err, l.Flush())
+			if err != nil || l.FlushedOffset() <= info.LastOffset || l.EndOffset() <= info.LastOffset {
 				t.Errorf("%+v %v: flushed up to %d, ends at %d", info, err, l.FlushedOffset(), l.EndOffset())
 			}
 		})
@@ -191,7 +192,8 @@ func TestReadersAndWritersGoOnDuringACleaning(t *testing.T) {
 				}
 				offset := i % k.l.EndOffset()
 				info, err := k.l.Read(offset, 200, everything, true)
-				if err != nil || len(info.Records) == 0 || info.FirstOffset > offset || firstOf(info.Records) > offset || lastOf(info.Records) < offset {
+				if err != nil || len(info.Records) == 0 || info.FirstOffset > offset ||
+					firstOf(info.Records) > offset || lastOf(info.Records) < offset {
 					t.Errorf("read at %d: %+v, %v", offset, info, err)
 					return
 				}

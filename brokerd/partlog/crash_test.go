@@ -217,7 +217,8 @@ func (h history) check(t testing.TB, fsys *partlogtest.CrashFS, opts partlog.Opt
 	}
 	if !h.allows(got, l, h.before, floor) && !h.allows(got, l, h.after, floor) {
 		t.Fatalf("after %d steps, %s: holds %d-%d %s, before the step %d %s, after it %d %s, flushed up to %d",
-			h.done, l.Recovered(), l.StartOffset(), l.EndOffset(), describe(got), h.start, describe(h.before), h.nextStart, describe(h.after), floor)
+			h.done, l.Recovered(), l.StartOffset(), l.EndOffset(), describe(got),
+			h.start, describe(h.before), h.nextStart, describe(h.after), floor)
 	}
 	checkEpochs(t, l, got)
 	checkProducer(t, l, got)
@@ -278,7 +279,8 @@ func secondPowerCut(t testing.TB, l *partlog.Log, opts *partlog.Options, got [][
 // allows reports whether a crash can turn the batches in moment into got.
 func (h history) allows(got [][]byte, l *partlog.Log, moment [][]byte, floor int64) bool {
 	start := l.StartOffset()
-	if start < h.start && start != h.nextStart || start > max(h.start, h.nextStart) || l.EndOffset() < floor && l.EndOffset() < h.nextStart {
+	if start < h.start && start != h.nextStart || start > max(h.start, h.nextStart) ||
+		l.EndOffset() < floor && l.EndOffset() < h.nextStart {
 		return false
 	}
 	var want [][]byte

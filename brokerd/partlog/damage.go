@@ -18,8 +18,8 @@ const (
 	// DamagedName is the file that keeps a Damage over a restart.
 	DamagedName  = "damaged"
 	damagedMagic = "SKDM"
-	// cutName is the cut mark, an empty file. Recovery creates it before it removes anything, so a second crash cannot make
-	// the log look whole. The caller removes it once no election relies on this log.
+	// cutName is the cut mark, an empty file. Recovery creates it before it removes anything, so a second crash cannot
+	// make the log look whole. The caller removes it once no election relies on this log.
 	cutName = "cut"
 )
 
@@ -41,8 +41,8 @@ func (d *Damage) Save(fsys vfs.FS, dir string) error {
 	return writeSmallFile(cmp.Or[vfs.FS](fsys, vfs.OSFS{}), filepath.Join(dir, DamagedName), damagedMagic, body, true)
 }
 
-// loadDamage sets Recovered.Damage, or removes the file if the log no longer has that offset. It also removes an invalid
-// file, because the next read finds the damage again.
+// loadDamage sets Recovered.Damage, or removes the file if the log no longer has that offset. It also removes an
+// invalid file, because the next read finds the damage again.
 func (l *Log) loadDamage() error {
 	name := filepath.Join(l.dir, DamagedName)
 	body, err := readSmallFile(l.opts.FS, name, damagedMagic)
@@ -50,7 +50,8 @@ func (l *Log) loadDamage() error {
 		return err
 	}
 	if len(body) >= 8 {
-		if offset := int64(binary.BigEndian.Uint64(body)); offset >= l.StartOffset() && (offset < l.next || offset == l.StartOffset() && offset > 0) {
+		offset := int64(binary.BigEndian.Uint64(body))
+		if offset >= l.StartOffset() && (offset < l.next || offset == l.StartOffset() && offset > 0) {
 			l.recovered.Damage = &Damage{offset, errors.New(string(body[8:]))}
 			return nil
 		}
@@ -79,16 +80,17 @@ func (l *Log) SetCut(cut bool) error {
 	return l.opts.FS.SyncDir(l.dir)
 }
 
-// Verify reads the batches with the offsets from from up to to, as far as they are in one segment. It returns a *Damage for
-// the first invalid one. It ignores offsets outside the log.
+// Verify reads the batches with the offsets from from up to to, as far as they are in one segment. It returns a *Damage
+// for the first invalid one. It ignores offsets outside the log.
 func (l *Log) Verify(from, to int64) error {
 	return l.readConsistent(func(v *view, end int64) error {
-		return v.visitVerified(from, min(to, end), func(vfs.File, recordbatch.Header, int64) (bool, error) { return true, nil })
+		return v.visitVerified(from, min(to, end),
+			func(vfs.File, recordbatch.Header, int64) (bool, error) { return true, nil })
 	})
 }
 
-// visitVerified is like segment.visit from the batch that contains offset, up to end. It returns a *Damage for an invalid
-// batch.
+// visitVerified is like segment.visit from the batch that contains offset, up to end. It returns a *Damage for an
+// invalid batch.
 func (v *view) visitVerified(offset, end int64, visitor func(file vfs.File, h recordbatch.Header, position int64) (more bool, err error)) error {
 	if offset = max(offset, v.start); offset >= end {
 		return nil
@@ -128,7 +130,8 @@ func (v *view) visitVerified(offset, end int64, visitor func(file vfs.File, h re
 func (v *view) checkPosition(h recordbatch.Header, offset int64) error {
 	i, _ := slices.BinarySearchFunc(v.epochs, offset+1, func(e epochEntry, o int64) int { return cmp.Compare(e.startOffset, o) })
 	if i > 0 && h.LeaderEpoch != v.epochs[i-1].epoch {
-		return fmt.Errorf("%w: batch at offset %d has leader epoch %d, expected %d", ErrCorruptBatch, offset, h.LeaderEpoch, v.epochs[i-1].epoch)
+		return fmt.Errorf("%w: batch at offset %d has leader epoch %d, expected %d",
+			ErrCorruptBatch, offset, h.LeaderEpoch, v.epochs[i-1].epoch)
 	}
 	return checkBase(h, offset)
 }
@@ -141,8 +144,8 @@ func (o *Options) suspect(offset int64, err error) error {
 	return err
 }
 
-// checkInScan verifies the checksum of a batch that a scan can pass. A wrong one is only reported, because the log may be
-// the only copy of the later batches.
+// checkInScan verifies the checksum of a batch that a scan can pass. A wrong one is only reported, because the log may
+// be the only copy of the later batches.
 func (o *Options) checkInScan(w *walker, h recordbatch.Header) error {
 	if err := o.suspect(h.BaseOffset, w.checkCRC(h)); !errors.Is(err, ErrCorruptBatch) {
 		return err

@@ -37,7 +37,8 @@ func TestNoReadReturnsAFlippedBit(t *testing.T) {
 			got = append(got, info.Records...)
 		}
 		var d *partlog.Damage
-		if !errors.Is(err, partlog.ErrCorruptBatch) || !bytes.HasPrefix(whole, got) || !errors.As(x.l.Verify(0, 5), &d) || d.Offset != info.NextOffset {
+		if !errors.Is(err, partlog.ErrCorruptBatch) || !bytes.HasPrefix(whole, got) ||
+			!errors.As(x.l.Verify(0, 5), &d) || d.Offset != info.NextOffset {
 			t.Fatalf("byte %d: read %d bytes up to offset %d: %v; Verify found %v", at, len(got), info.NextOffset, err, d)
 		}
 		if _, _, _, _, err := x.l.OffsetForTimestamp(0); (err != nil) != (d.Offset == 0) {

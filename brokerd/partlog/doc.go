@@ -28,8 +28,9 @@
 //
 // A full disk does not fail a log. Appends return ErrNoSpace, and everything that frees space still works (nospace.go).
 //
-// A consumer's read can return a part of a segment file instead of a copy (region.go). Those bytes never change (sent.go).
-// So code that shortens or overwrites a segment must check the file's mark first. It must also call Log.leaveJournal.
+// A consumer's read can return a part of a segment file instead of a copy (region.go). Those bytes never change
+// (sent.go). So code that shortens or overwrites a segment must check the file's mark first.
+// It must also call Log.leaveJournal.
 //
 // # Transactions
 //

@@ -135,7 +135,8 @@ func decodeEpochs(b []byte) (epochHistory, error) {
 	for ; len(b) > 0; b = b[epochEntryBytes:] {
 		entry := epochEntry{int32(binary.BigEndian.Uint32(b)), int64(binary.BigEndian.Uint64(b[4:]))}
 		last, ok := history.latest()
-		if entry.epoch < 0 || entry.startOffset < 0 || ok && (entry.epoch <= last.epoch || entry.startOffset <= last.startOffset) {
+		if entry.epoch < 0 || entry.startOffset < 0 ||
+			ok && (entry.epoch <= last.epoch || entry.startOffset <= last.startOffset) {
 			return nil, fmt.Errorf("%w: epoch %d at offset %d cannot follow epoch %d at offset %d", disk.ErrDamaged,
 				entry.epoch, entry.startOffset, last.epoch, last.startOffset)
 		}

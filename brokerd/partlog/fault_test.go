@@ -79,7 +79,8 @@ func checkFailed(t *testing.T, l *partlog.Log) {
 	_, err = l.Retain(partlog.RetentionPolicy{}, clock)
 	wantError(t, err, partlog.ErrStorage)
 	for name, err := range map[string]error{
-		"flush": l.Flush(), "truncate": l.TruncateTo(0), "start over": l.TruncateFullyAndStartAt(0), "start": l.SetStartOffset(1),
+		"flush": l.Flush(), "truncate": l.TruncateTo(0),
+		"start over": l.TruncateFullyAndStartAt(0), "start": l.SetStartOffset(1),
 	} {
 		if !errors.Is(err, partlog.ErrStorage) {
 			t.Fatalf("%s: %v", name, err)

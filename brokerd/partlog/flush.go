@@ -21,8 +21,8 @@ const startFlushBytesMax = 256 << 10
 // fsync.
 //
 // A failed fsync fails the log with ErrStorage and is never retried. Linux may drop the dirty pages after the error, so
-// a second fsync could succeed although the data is lost. Without a file descriptor, Flush returns the system's error and
-// can be called again.
+// a second fsync could succeed although the data is lost. Without a file descriptor, Flush returns the system's error
+// and can be called again.
 func (l *Log) Flush() error {
 	l.writer.lock()
 	next, err := l.next, l.writable()

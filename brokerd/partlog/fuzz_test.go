@@ -62,7 +62,9 @@ const firstSegment = "00000000000000000000.log"
 func FuzzRecover(f *testing.F) {
 	var good []byte
 	for i := range 4 {
-		good = append(good, stamped(batchOf(f, 2, 30, clock.UnixMilli(), &recordbatch.Producer{ID: 3, BaseSequence: int32(2 * i)}), int64(2*i), 1)...)
+		good = append(good,
+			stamped(batchOf(f, 2, 30, clock.UnixMilli(), &recordbatch.Producer{ID: 3, BaseSequence: int32(2 * i)}),
+				int64(2*i), 1)...)
 	}
 	disk := partlogtest.New()
 	l := mustOpen(f, options(disk))
@@ -72,7 +74,8 @@ func FuzzRecover(f *testing.F) {
 	if err := l.Close(); err != nil {
 		f.Fatal(err)
 	}
-	meta, epochs, snapshot := get(f, disk, "partition.meta"), get(f, disk, "leader-epochs"), get(f, disk, "00000000000000000008.snapshot")
+	meta, epochs, snapshot := get(f, disk, "partition.meta"), get(f, disk,
+		"leader-epochs"), get(f, disk, "00000000000000000008.snapshot")
 	f.Add(true, good, meta, epochs, snapshot)
 	f.Add(true, good[:len(good)-10], meta, epochs, snapshot)
 	f.Add(false, append(bytes.Clone(good), make([]byte, 4096)...), []byte{}, []byte{}, []byte{})

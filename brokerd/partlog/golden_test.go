@@ -26,8 +26,8 @@ func dump(t *testing.T, fsys vfs.FS) string {
 	return out.String()
 }
 
-// golden compares the files of a closed log with a golden file, and returns a disk with the golden content. Never change
-// a golden file after a release: data directories with that content exist.
+// golden compares the files of a closed log with a golden file, and returns a disk with the golden content. Never
+// change a golden file after a release: data directories with that content exist.
 func golden(t *testing.T, fsys vfs.FS, name string) vfs.FS {
 	t.Helper()
 	want, err := os.ReadFile("testdata/golden/" + name)
@@ -65,7 +65,8 @@ func TestALogWithoutTransactionsKeepsItsFormats(t *testing.T) {
 	}
 	opts.FS = golden(t, opts.FS, "idempotent.txt")
 	l = mustOpen(t, opts)
-	if retry := mustAppend(t, l, batch(2), 2); l.Recovered().Unclean || !retry.Duplicate || !equalBatches(readAll(t, l), want) {
+	retry := mustAppend(t, l, batch(2), 2)
+	if l.Recovered().Unclean || !retry.Duplicate || !equalBatches(readAll(t, l), want) {
 		t.Errorf("%s; the retry gives %+v; the log has %s", l.Recovered(), retry, describe(readAll(t, l)))
 	}
 }
@@ -87,7 +88,8 @@ func TestALogWithTransactionsKeepsItsFormats(t *testing.T) {
 	x.opts.FS = golden(t, x.disk, "transactional.txt")
 	x.l = mustOpen(t, x.opts)
 	x.wantCommitted("b=1 end=3")
-	if count, oldest := x.l.OpenTransactions(); count != 1 || oldest != (partlog.OpenTxn{ProducerID: 2, FirstOffset: 7, Started: clock}) {
+	count, oldest := x.l.OpenTransactions()
+	if count != 1 || oldest != (partlog.OpenTxn{ProducerID: 2, FirstOffset: 7, Started: clock}) {
 		t.Errorf("%d transactions are open, the oldest is %+v", count, oldest)
 	}
 }

@@ -99,7 +99,8 @@ func tryReadAll(l *partlog.Log) ([][]byte, error) {
 			return batches, fmt.Errorf("at %d: %w", offset, err)
 		}
 		if len(info.Records) == 0 || info.NextOffset <= offset || info.FirstOffset > offset {
-			return batches, fmt.Errorf("at %d of %d: got %d bytes from %d to %d", offset, l.EndOffset(), len(info.Records), info.FirstOffset, info.NextOffset)
+			return batches, fmt.Errorf("at %d of %d: got %d bytes from %d to %d",
+				offset, l.EndOffset(), len(info.Records), info.FirstOffset, info.NextOffset)
 		}
 		for batch, err := range recordbatch.Split(info.Records) {
 			if err != nil {

@@ -32,7 +32,10 @@ func TestInspectTellsWhatOpenWouldFind(t *testing.T) {
 	if err := errors.Join(l.AssignEpoch(6, l.EndOffset()), l.Close()); err != nil {
 		t.Fatal(err)
 	}
-	want := partlog.Summary{TopicID: opts.TopicID, Partition: 3, EndOffset: l.EndOffset(), LastEpoch: 4, GreatestEpoch: 6, Clean: true, SizeBytes: l.SizeBytes()}
+	want := partlog.Summary{
+		TopicID: opts.TopicID, Partition: 3, EndOffset: l.EndOffset(),
+		LastEpoch: 4, GreatestEpoch: 6, Clean: true, SizeBytes: l.SizeBytes(),
+	}
 	if l.Segments() < 2 || l.LastRecordEpoch() != 4 {
 		t.Fatalf("%d segments, last record of epoch %d", l.Segments(), l.LastRecordEpoch())
 	}
@@ -54,7 +57,8 @@ func TestInspectTellsWhatOpenWouldFind(t *testing.T) {
 	if err := errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if s, err := partlog.Inspect(nil, dir); err != nil || s.Clean || s.EndOffset > want.EndOffset || s.SizeBytes != want.SizeBytes+4 {
+	if s, err := partlog.Inspect(nil, dir); err != nil || s.Clean ||
+		s.EndOffset > want.EndOffset || s.SizeBytes != want.SizeBytes+4 {
 		t.Fatalf("%+v, %v", s, err)
 	}
 	if err := os.Truncate(filepath.Join(dir, "partition.meta"), 5); err != nil {

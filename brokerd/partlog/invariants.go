@@ -34,7 +34,8 @@ func (l *Log) assertDeletable(n int, policy RetentionPolicy) {
 // assertLossReported checks that recovery either kept every flushed record or reported the loss.
 func (l *Log) assertLossReported(recoveryPoint int64) {
 	if l.next < recoveryPoint && l.recovered.LostTo == NoOffset {
-		invariants.Failf(17, "%s: flushed up to offset %d, but reopened at %d without reporting a loss", l.dir, recoveryPoint, l.next)
+		invariants.Failf(17, "%s: flushed up to offset %d, but reopened at %d without reporting a loss",
+			l.dir, recoveryPoint, l.next)
 	}
 }
 
@@ -61,7 +62,8 @@ func (l *Log) assertAbortsListed(info ReadInfo) {
 				return a.ProducerID == h.ProducerID && a.FirstOffset >= after[h.ProducerID] && a.FirstOffset <= begun
 			})
 			if listed == marker.Commit {
-				invariants.Failf(25, "%s: the marker at offset %d has commit=%t, but the aborted transactions are %v", l.dir, h.BaseOffset, marker.Commit, info.Aborted)
+				invariants.Failf(25, "%s: the marker at offset %d has commit=%t, but the aborted transactions are %v",
+					l.dir, h.BaseOffset, marker.Commit, info.Aborted)
 			}
 		}
 		delete(first, h.ProducerID)

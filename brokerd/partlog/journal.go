@@ -84,8 +84,8 @@ type Refusal int
 const (
 	// RefusedNoJournal: the journal has no file.
 	RefusedNoJournal Refusal = iota
-	// RefusedFirst: the log has not been flushed since it was opened, truncated, compacted or shortened by retention, or it
-	// has a new segment.
+	// RefusedFirst: the log has not been flushed since it was opened, truncated, compacted or shortened by retention,
+	// or it has a new segment.
 	RefusedFirst
 	// RefusedLarge: the log has more than JournalOptions.EntryBytesMax to sync.
 	RefusedLarge

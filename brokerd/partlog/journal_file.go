@@ -38,7 +38,8 @@ type journalFile struct {
 	size int64
 }
 
-// journalHalf is one half of the file. Journal.writing guards it, except that a checkpoint reads logs of the older half.
+// journalHalf is one half of the file.
+// Journal.writing guards it, except that a checkpoint reads logs of the older half.
 type journalHalf struct {
 	// start and end are positions in the file. next is the position of the next frame.
 	start, end, next int64
@@ -124,9 +125,9 @@ func (f *journalFile) decodeHeader(h *journalHalf, raw []byte) error {
 	return nil
 }
 
-// Create gives the journal a file of about the given size, at least JournalBytesMin. It takes as long as writing that much.
-// After an error, for example ErrNoSpace, the journal still has no file, and Create can be called again. Calls must not
-// overlap with each other or with Close.
+// Create gives the journal a file of about the given size, at least JournalBytesMin. It takes as long as writing that
+// much. After an error, for example ErrNoSpace, the journal still has no file, and Create can be called again. Calls
+// must not overlap with each other or with Close.
 //
 // The file is filled with zeros once. Later writes then change no metadata, which would cost a second disk write each.
 func (j *Journal) Create(ctx context.Context, bytes int64) error {
@@ -225,8 +226,8 @@ func (b *frameBuilder) fits(bytes, room int64) bool {
 	return int64(max(len(b.raw), frameHeaderBytes))+entryHeaderBytes+bytes <= room
 }
 
-// add appends an entry. It reads the batches from the segment, which has them in the page cache. After an error the frame
-// is unchanged.
+// add appends an entry. It reads the batches from the segment, which has them in the page cache. After an error the
+// frame is unchanged.
 func (b *frameBuilder) add(t logTail) error {
 	raw, be := b.raw, binary.BigEndian
 	if len(raw) == 0 {
@@ -258,8 +259,8 @@ func (b *frameBuilder) seal(h *journalHalf, otherEnd int64) []byte {
 
 func padded(bytes int64) int64 { return (bytes + journalBlock - 1) / journalBlock * journalBlock }
 
-// readFrame reads the frame at a position of a half into buf, without its padding. The result is empty if there is no valid
-// frame.
+// readFrame reads the frame at a position of a half into buf, without its padding. The result is empty if there is no
+// valid frame.
 func (f *journalFile) readFrame(h *journalHalf, position int64, buf []byte) ([]byte, error) {
 	be := binary.BigEndian
 	buf = slices.Grow(buf[:0], frameHeaderBytes)[:frameHeaderBytes]
@@ -267,7 +268,8 @@ func (f *journalFile) readFrame(h *journalHalf, position int64, buf []byte) ([]b
 		return nil, err
 	}
 	length := int64(be.Uint32(buf[4:]))
-	if be.Uint64(buf[8:]) != h.salt || int64(be.Uint64(buf[16:])) != position || length <= frameHeaderBytes || length > min(h.end-position, frameBytesMax) {
+	if be.Uint64(buf[8:]) != h.salt || int64(be.Uint64(buf[16:])) != position ||
+		length <= frameHeaderBytes || length > min(h.end-position, frameBytesMax) {
 		return buf[:0], nil
 	}
 	buf = slices.Grow(buf, int(length))[:length]
@@ -296,8 +298,10 @@ func decodeEntries(frame []byte) ([]journalEntry, error) {
 			base: int64(be.Uint64(b[28:])), position: int64(be.Uint64(b[36:])),
 		}
 		length := int64(be.Uint32(b[44:]))
-		if b = b[entryHeaderBytes:]; e.partition < 0 || e.base < 0 || e.position < 0 || length < recordbatch.HeaderBytes || length > int64(len(b)) {
-			return nil, fmt.Errorf("%w: invalid entry of %d bytes at %d in segment %d of partition %d", disk.ErrDamaged, length, e.position, e.base, e.partition)
+		b = b[entryHeaderBytes:]
+		if e.partition < 0 || e.base < 0 || e.position < 0 || length < recordbatch.HeaderBytes || length > int64(len(b)) {
+			return nil, fmt.Errorf("%w: invalid entry of %d bytes at %d in segment %d of partition %d",
+				disk.ErrDamaged, length, e.position, e.base, e.partition)
 		}
 		e.batches, b = b[:length], b[length:]
 		entries = append(entries, e)

@@ -47,8 +47,8 @@ func (t logTail) bytes() int64 { return t.to - t.from }
 // DurableOffset returns the offset below which all records survive a power cut, in the segments or in the journal.
 func (l *Log) DurableOffset() int64 { return max(l.journaled.Load(), l.flushed.Load()) }
 
-// lockForCommit acquires l.writer, unless the log has left the journal or is being closed. A truncation or a close holds
-// that lock during fsyncs, and the other logs of the frame must not wait for those.
+// lockForCommit acquires l.writer, unless the log has left the journal or is being closed. A truncation or a close
+// holds that lock during fsyncs, and the other logs of the frame must not wait for those.
 func (l *Log) lockForCommit() bool {
 	if l.mark.Load() == nil || l.ending.Load() {
 		return false
@@ -70,7 +70,8 @@ func (l *Log) unjournaled() (logTail, bool) {
 	return logTail{log: l, mark: m, segment: active, from: m.size, to: active.size.Load(), next: l.next}, true
 }
 
-// committed records that the journal has a tail on disk. If the log has left the journal meanwhile, the entry is cancelled.
+// committed records that the journal has a tail on disk.
+// If the log has left the journal meanwhile, the entry is cancelled.
 func (l *Log) committed(t logTail) {
 	if !l.lockForCommit() {
 		return
@@ -153,8 +154,8 @@ func (l *Log) removeDurably(name string) error {
 	return l.opts.FS.SyncDir(l.dir)
 }
 
-// dropJournalMark removes the mark of a flushed log that is being closed. The clean mark follows, and syncs the directory.
-// l.disk and l.writer must be held.
+// dropJournalMark removes the mark of a flushed log that is being closed. The clean mark follows, and syncs the
+// directory. l.disk and l.writer must be held.
 func (l *Log) dropJournalMark() error {
 	m := l.mark.Swap(nil)
 	if m == nil {

@@ -137,7 +137,8 @@ func (r *replay) readHeaders() (readable []*journalHalf, err error) {
 		return nil, err
 	}
 	if r.file.size < JournalBytesMin || r.file.size%(2*journalBlock) != 0 {
-		r.damaged(fmt.Errorf("%w: the file has %d bytes, want a multiple of %d", disk.ErrDamaged, r.file.size, 2*journalBlock))
+		r.damaged(fmt.Errorf("%w: the file has %d bytes, want a multiple of %d",
+			disk.ErrDamaged, r.file.size, 2*journalBlock))
 		return nil, nil
 	}
 	for _, h := range r.file.halves() {
@@ -187,8 +188,8 @@ func (r *replay) replayHalf(h, oldest *journalHalf) (err error) {
 	return nil
 }
 
-// apply writes an entry to its segment, even if the segment seems to have those bytes. They may be only in the page cache,
-// and after a failed write the kernel does not try again.
+// apply writes an entry to its segment, even if the segment seems to have those bytes. They may be only in the page
+// cache, and after a failed write the kernel does not try again.
 func (r *replay) apply(e journalEntry) error {
 	l, err := r.logOf(e)
 	if err != nil || l.skipped {

@@ -17,7 +17,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
-var journalSeeds = flag.Int("journal-seeds", 0, "number of random stories that crash at every write, besides the fixed one")
+var journalSeeds = flag.Int("journal-seeds", 0,
+	"number of random stories that crash at every write, besides the fixed one")
 
 const (
 	journalDir = "/data"
@@ -93,7 +94,9 @@ func (s *journalStory) append(i, bytes int) error {
 	l := &s.logs[i]
 	s.written++
 	value := fmt.Sprintf("%d/%d%s", s.written%3, s.written, strings.Repeat(".", bytes))
-	batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: clock.UnixMilli(), Key: []byte(value[:1]), Value: []byte(value)}}, recordbatch.BuildOptions{})
+	batch, err := recordbatch.Build([]recordbatch.Record{
+		{TimestampMs: clock.UnixMilli(), Key: []byte(value[:1]), Value: []byte(value)},
+	}, recordbatch.BuildOptions{})
 	if err != nil {
 		return err
 	}
@@ -262,8 +265,8 @@ func randomScript(rnd *rand.Rand, steps int) string {
 	return script
 }
 
-// after starts on the disk that a crash has left, and compares the logs with the model. It returns a story that continues
-// from there.
+// after starts on the disk that a crash has left, and compares the logs with the model. It returns a story that
+// continues from there.
 func (s *journalStory) after(fsys *partlogtest.CrashFS, when string) *journalStory {
 	next := newJournalStory(s.t, fsys)
 	next.written = s.written
@@ -284,7 +287,8 @@ func (s *journalStory) after(fsys *partlogtest.CrashFS, when string) *journalSto
 		if err := was.allows(now.values); err != nil {
 			s.t.Fatalf("I34: %s: log %d %v; it was %s", when, i, err, now.Recovered())
 		}
-		now.start, now.cleanedTo, now.durable = max(was.start, now.StartOffset()), min(was.cleanedTo, now.EndOffset()), was.durable
+		now.start, now.cleanedTo, now.durable = max(was.start,
+			now.StartOffset()), min(was.cleanedTo, now.EndOffset()), was.durable
 		for offset := now.start; offset < now.EndOffset(); offset++ {
 			if now.values[offset] == "" {
 				now.values[offset], now.compacted[offset] = "compacted", true
@@ -335,8 +339,8 @@ func forEachScript(t *testing.T, test func(t *testing.T, script string, ops int)
 	}
 }
 
-// The power fails or the process dies before each disk operation. Then the same happens during the next start, and once more
-// after new records.
+// The power fails or the process dies before each disk operation. Then the same happens during the next start, and once
+// more after new records.
 func TestJournalSurvivesACrashAtEveryWrite(t *testing.T) {
 	t.Parallel()
 	forEachScript(t, func(t *testing.T, script string, ops int) {

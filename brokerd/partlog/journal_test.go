@@ -83,7 +83,8 @@ func TestOneSyncMakesManyLogsDurable(t *testing.T) {
 	if err := s.run("commit"); err != nil {
 		t.Fatal(err)
 	}
-	if want := []partlogtest.Op{{Kind: "write", Name: journalFile + ".tmp"}, {Kind: "sync", Name: journalFile + ".tmp"}}; !slices.Equal(ops, want) {
+	want := []partlogtest.Op{{Kind: "write", Name: journalFile + ".tmp"}, {Kind: "sync", Name: journalFile + ".tmp"}}
+	if !slices.Equal(ops, want) {
 		t.Fatalf("a commit made the changes %v, want %v", ops, want)
 	}
 	for i, l := range s.logs {
@@ -109,7 +110,9 @@ func TestCommitSaysWhyItRefusesALog(t *testing.T) {
 	} {
 		s := mustTell(t, script)
 		var got []partlog.Refusal
-		if err := s.journal.Commit([]*partlog.Log{s.logs[0].Log}, func(_ int, why partlog.Refusal) { got = append(got, why) }); err != nil || !slices.Equal(got, []partlog.Refusal{want}) {
+		if err := s.journal.Commit([]*partlog.Log{s.logs[0].Log}, func(_ int, why partlog.Refusal) {
+			got = append(got, why)
+		}); err != nil || !slices.Equal(got, []partlog.Refusal{want}) {
 			t.Errorf("%s: refused with %v (%v), want %v", script, got, err, want)
 		}
 		if due := len(s.journal.CheckpointDue()) > 0; due != (want == partlog.RefusedFull) {
@@ -148,8 +151,10 @@ func TestLogsWorkWhileTheJournalHasNoSpace(t *testing.T) {
 		t.Fatalf("durable up to %d: %v", s.logs[0].DurableOffset(), err)
 	}
 	disk.Hook(nil)
-	if err := s.run("checkpoint a0 commit"); err != nil || s.logs[0].DurableOffset() != 5 || s.logs[0].FlushedOffset() != 4 {
-		t.Fatalf("with space again: durable up to %d, flushed up to %d: %v", s.logs[0].DurableOffset(), s.logs[0].FlushedOffset(), err)
+	err := s.run("checkpoint a0 commit")
+	if err != nil || s.logs[0].DurableOffset() != 5 || s.logs[0].FlushedOffset() != 4 {
+		t.Fatalf("with space again: durable up to %d, flushed up to %d: %v",
+			s.logs[0].DurableOffset(), s.logs[0].FlushedOffset(), err)
 	}
 	s.after(disk.PowerCut(), "with space again")
 }
@@ -168,7 +173,9 @@ func TestDamageIsReportedAndEndsCompleteness(t *testing.T) {
 		{name: "one header", file: journalFile, change: flip(20), want: "3* 2* 1*"},
 		{name: "both headers", file: journalFile, change: flip(20, 4096+20), want: "1 1 1*", damage: true},
 		{name: "the first frame", file: journalFile, change: flip(firstFrame + 100), want: "1 1 1*", damage: true, gaps: true},
-		{name: "a short file", file: journalFile, change: func(raw []byte) []byte { return raw[:len(raw)-8192] }, want: "1 1 1*", damage: true},
+		{name: "a short file", file: journalFile, change: func(raw []byte) []byte {
+			return raw[:len(raw)-8192]
+		}, want: "1 1 1*", damage: true},
 		{name: "no file", file: journalFile, want: "1 1 1*"},
 		{name: "a short segment", file: segment0, change: func([]byte) []byte { return nil }, want: "0 2* 1*", gaps: true},
 		{name: "no segment", file: segment0, want: "0 2* 1*", gaps: true},
@@ -192,7 +199,8 @@ func TestDamageIsReportedAndEndsCompleteness(t *testing.T) {
 		checkDamageCannotBeHidden(t, disk, c.want)
 		_, replayed := restartOn(t, disk)
 		names, _ := disk.ReadDir(journalDir)
-		if replayed.Damage != nil != c.damage || len(replayed.Gaps) > 0 != c.gaps || slices.Contains(names, partlog.DamagedJournalName) != c.damage {
+		if replayed.Damage != nil != c.damage || len(replayed.Gaps) > 0 != c.gaps ||
+			slices.Contains(names, partlog.DamagedJournalName) != c.damage {
 			t.Errorf("%s: replayed %+v and left %v", c.name, replayed, names)
 		}
 	}
@@ -227,8 +235,10 @@ func TestTheCompleteMarkIsDurable(t *testing.T) {
 			t.Fatal(err)
 		}
 		next, _ := restartOn(t, s.fsys.PowerCut())
-		if used, blank := next.logs[0], next.logs[1]; used.Complete() != want || used.EndOffset() != 1 || blank.Complete() != want || blank.Recovered().Unclean {
-			t.Errorf("want complete %t: got %t with %d records, and %t for the blank log (%s)", want, used.Complete(), used.EndOffset(), blank.Complete(), blank.Recovered())
+		used, blank := next.logs[0], next.logs[1]
+		if used.Complete() != want || used.EndOffset() != 1 || blank.Complete() != want || blank.Recovered().Unclean {
+			t.Errorf("want complete %t: got %t with %d records, and %t for the blank log (%s)",
+				want, used.Complete(), used.EndOffset(), blank.Complete(), blank.Recovered())
 		}
 	}
 }
@@ -264,10 +274,11 @@ func TestCommitsRunBesideCheckpointsAndTruncations(t *testing.T) {
 	background.Wait()
 }
 
-var writeGoldenJournal = flag.Bool("write-golden-journal", false, "create testdata/golden/journal.txt, if it does not exist")
+var writeGoldenJournal = flag.Bool("write-golden-journal", false,
+	"create testdata/golden/journal.txt, if it does not exist")
 
-// goldenJournal returns a disk after a power cut, from the first build with a journal. Each line of the file has a name, a
-// size, and the content without its last zeros.
+// goldenJournal returns a disk after a power cut, from the first build with a journal. Each line of the file has a
+// name, a size, and the content without its last zeros.
 func goldenJournal(t testing.TB) *partlogtest.CrashFS {
 	const name = "testdata/golden/journal.txt"
 	text, err := os.ReadFile(name)
@@ -301,7 +312,8 @@ func dumpJournal(t testing.TB, fsys vfs.FS) (text []byte) {
 		for _, file := range names {
 			editFile(t, fsys, dir+"/"+file, func(raw []byte) []byte {
 				for at := 0; at == 0 || at < len(raw); at += 4096 {
-					text = fmt.Appendf(text, "%s %s %d %d %x\n", dir, file, len(raw), at, bytes.TrimRight(raw[at:min(at+4096, len(raw))], "\x00"))
+					text = fmt.Appendf(text, "%s %s %d %d %x\n",
+						dir, file, len(raw), at, bytes.TrimRight(raw[at:min(at+4096, len(raw))], "\x00"))
 				}
 				return raw
 			})
@@ -329,8 +341,8 @@ func TestAJournalOfANewerFormatIsRefused(t *testing.T) {
 	wantError(t, err, partlog.ErrUnsupportedVersion)
 }
 
-// FuzzJournal overwrites a part of the journal, and may repair the checksum of the frame. The logs must open, and a second
-// start must find them unchanged.
+// FuzzJournal overwrites a part of the journal, and may repair the checksum of the frame. The logs must open, and a
+// second start must find them unchanged.
 func FuzzJournal(f *testing.F) {
 	const frame = tinyJournal/2 + firstFrame
 	f.Add(uint16(frame+32+36), []byte{0, 0, 0, 1}, true)
@@ -355,7 +367,8 @@ func FuzzJournal(f *testing.F) {
 			a, errA := tryReadAll(first.logs[i].Log)
 			b, errB := tryReadAll(second.logs[i].Log)
 			if errA != nil != (errB != nil) || !equalBatches(a, b) {
-				t.Fatalf("log %d has %s (%v), and after the replay %+v it has %s (%v)", i, describe(a), errA, replayed, describe(b), errB)
+				t.Fatalf("log %d has %s (%v), and after the replay %+v it has %s (%v)",
+					i, describe(a), errA, replayed, describe(b), errB)
 			}
 		}
 	})

@@ -20,7 +20,8 @@ const logSuffix = ".log"
 //
 // With a single lock, every append would wait for any running fsync. Here an append needs only writer.
 //
-// Readers take no lock unless they overlap with a truncation, or raise a file's mark; see Log.readConsistent and sent.go.
+// Readers take no lock unless they overlap with a truncation, or raise a file's mark; see Log.readConsistent and
+// sent.go.
 type Log struct {
 	dir       string
 	opts      Options

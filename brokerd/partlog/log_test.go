@@ -37,7 +37,8 @@ func TestAppendStampsWithoutTouchingTheChecksum(t *testing.T) {
 	batch := batchOf(t, 3, 10, clock.UnixMilli(), nil)
 	want := stamped(batch, 2, 4)
 	info := mustAppend(t, l, batch, 4)
-	if info.BaseOffset != 2 || info.LastOffset != 4 || info.MaxTimestamp != clock.UnixMilli()+2 || info.LogStartOffset != 0 || info.Duplicate {
+	if info.BaseOffset != 2 || info.LastOffset != 4 ||
+		info.MaxTimestamp != clock.UnixMilli()+2 || info.LogStartOffset != 0 || info.Duplicate {
 		t.Fatalf("%+v", info)
 	}
 	if got := readAll(t, l)[1]; !bytes.Equal(got, want) || !bytes.Equal(batch, want) {
@@ -244,7 +245,8 @@ func TestDuplicateIsAnsweredWithItsFirstOffsets(t *testing.T) {
 	}
 	for i := int32(2); i < 7; i++ {
 		info, err := send(2*i, 2, 0)
-		if err != nil || !info.Duplicate || info.BaseOffset != int64(2*i) || info.LastOffset != int64(2*i+1) || info.MaxTimestamp != 78 {
+		if err != nil || !info.Duplicate || info.BaseOffset != int64(2*i) ||
+			info.LastOffset != int64(2*i+1) || info.MaxTimestamp != 78 {
 			t.Fatalf("batch %d: %+v %v", i, info, err)
 		}
 	}

@@ -70,7 +70,8 @@ func decodeMeta(b []byte) (meta, error) {
 		activeBase:    int64(be.Uint64(b[46:])),
 		activeSize:    int64(be.Uint64(b[54:])),
 	}
-	if m.start < 0 || m.recoveryPoint < 0 || (m.clean && (m.end < max(m.start, m.recoveryPoint) || m.activeBase > m.end || m.activeSize < 0)) {
+	if m.start < 0 || m.recoveryPoint < 0 ||
+		(m.clean && (m.end < max(m.start, m.recoveryPoint) || m.activeBase > m.end || m.activeSize < 0)) {
 		return meta{}, fmt.Errorf("%w: invalid offsets %+v", disk.ErrDamaged, m)
 	}
 	return m, nil

@@ -13,7 +13,8 @@ import (
 )
 
 // Open opens the log in dir. For a new log it creates only the directory. If the log was not closed cleanly, Open
-// verifies the batches after the recovery point and truncates at the first invalid one. Log.Recovered reports the result.
+// verifies the batches after the recovery point and truncates at the first invalid one.
+// Log.Recovered reports the result.
 //
 // It returns ErrIdentity if dir belongs to a different partition, and ErrUnsupportedVersion if a newer build wrote it.
 // It returns ErrNoSpace if the disk has no space for a new log.

@@ -94,7 +94,8 @@ func (ps *producers) check(h recordbatch.Header, opts AppendOptions) (*sentBatch
 	p, known := ps.byID[h.ProducerID]
 	if !known {
 		if open := len(ps.txns.open); open >= ps.limit {
-			return nil, fmt.Errorf("%w: the partition has %d, so it cannot remember producer %d", ErrTooManyTransactions, open, h.ProducerID)
+			return nil, fmt.Errorf("%w: the partition has %d, so it cannot remember producer %d",
+				ErrTooManyTransactions, open, h.ProducerID)
 		}
 		return nil, ps.checkTransaction(nil, h, opts.Verification)
 	}
@@ -171,7 +172,8 @@ func (ps *producers) updateTransaction(h recordbatch.Header, marker *recordbatch
 	return ps.txns.apply(h, marker, nowMs)
 }
 
-// evictIfFull evicts the most idle eighth of the producers if the map is full. Evicting many at once amortizes the sort.
+// evictIfFull evicts the most idle eighth of the producers if the map is full.
+// Evicting many at once amortizes the sort.
 func (ps *producers) evictIfFull() {
 	if len(ps.byID) < ps.limit {
 		return

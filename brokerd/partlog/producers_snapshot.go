@@ -125,7 +125,8 @@ func (ps *producers) decodeTransactions(b []byte, offset int64) ([]byte, error) 
 	last := endedTxn{NoOffset, NoOffset}
 	list(2, func(row []byte) bool {
 		e := endedTxn{int64At(row, 0), int64At(row, 1)}
-		ok := e.firstOffset > last.firstOffset && e.firstOffset < t.oldestOpen() && e.markerOffset > max(last.markerOffset, e.firstOffset) && e.markerOffset < offset
+		ok := e.firstOffset > last.firstOffset && e.firstOffset < t.oldestOpen() &&
+			e.markerOffset > max(last.markerOffset, e.firstOffset) && e.markerOffset < offset
 		t.ended, last = append(t.ended, e), e
 		return ok
 	})

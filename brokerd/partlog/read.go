@@ -32,8 +32,9 @@ type ReadRequest struct {
 	MaxBytes    int
 	UpTo        int64
 	MinOneBatch bool
-	// SkipEmpty is for consumers. It omits the empty batches that compaction leaves, because some clients (kafka-go) fail on
-	// two in a row. If only empty batches are left before UpTo, the read returns one of them so that the consumer can advance.
+	// SkipEmpty is for consumers. It omits the empty batches that compaction leaves, because some clients (kafka-go)
+	// fail on two in a row.
+	// If only empty batches are left before UpTo, the read returns one of them so that the consumer can advance.
 	SkipEmpty bool
 	// ListAborted is for read_committed, with the last stable offset as UpTo. It fills ReadInfo.Aborted.
 	ListAborted bool
@@ -142,8 +143,8 @@ func (r *logRead) buffer(least, most int) []byte {
 	return r.buf[:min(len(r.buf), most)]
 }
 
-// readConsistent calls read without a lock, and retries if a truncation, compaction or deletion overlapped with it. Those are
-// rare, so this is cheaper than a read lock, which would also make them wait for slow reads.
+// readConsistent calls read without a lock, and retries if a truncation, compaction or deletion overlapped with it.
+// Those are rare, so this is cheaper than a read lock, which would also make them wait for slow reads.
 //
 // It loads the end offset before the view, so the view contains all offsets below end.
 //
@@ -195,7 +196,8 @@ func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 		return info, ErrClosed
 	}
 	if r.Offset < v.start || r.Offset > end {
-		return info, fmt.Errorf("%w: requested offset %d, valid range is %d to %d", ErrOffsetOutOfRange, r.Offset, v.start, end)
+		return info, fmt.Errorf("%w: requested offset %d, valid range is %d to %d",
+			ErrOffsetOutOfRange, r.Offset, v.start, end)
 	}
 	upTo := min(r.UpTo, end)
 	if r.Offset >= upTo {

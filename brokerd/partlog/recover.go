@@ -39,8 +39,9 @@ type recovery struct {
 //	 trusted     trusted       trusted    checksums ........... truncated
 //
 // One scan extends the index, the epoch history, the producers and the aborted transactions. It begins with their saved
-// state (resume.go). Without that, it also reads the batches from 200 on. The scan cannot be limited to the last segment,
-// because roll does not sync. After a power cut, segment 300 can be intact while the end of segment 200 is missing.
+// state (resume.go). Without that, it also reads the batches from 200 on. The scan cannot be limited to the last
+// segment, because roll does not sync.
+// After a power cut, segment 300 can be intact while the end of segment 200 is missing.
 func (l *Log) recover(c contents) error {
 	l.recovered.Unclean = len(c.segments) > 0 || c.known
 	r := &recovery{log: l, contents: c, point: c.meta.recoveryPoint}
@@ -197,7 +198,8 @@ func (r *recovery) check(w *walker, h recordbatch.Header) error {
 	case h.BaseOffset != r.end:
 		return fmt.Errorf("%w: batch at offset %d, expected %d", ErrCorruptBatch, h.BaseOffset, r.end)
 	case h.LeaderEpoch < 0 || ok && h.LeaderEpoch < last.epoch:
-		return fmt.Errorf("%w: batch at offset %d has invalid leader epoch %d (previous epoch %d)", ErrCorruptBatch, h.BaseOffset, h.LeaderEpoch, last.epoch)
+		return fmt.Errorf("%w: batch at offset %d has invalid leader epoch %d (previous epoch %d)",
+			ErrCorruptBatch, h.BaseOffset, h.LeaderEpoch, last.epoch)
 	case h.LeaderEpoch > last.epoch:
 		if err := r.checkNewEpoch(w, h, last.epoch); err != nil {
 			return err

@@ -55,8 +55,8 @@ func (r *recovery) eachIntact(bad int, position int64, visit func(*io.SectionRea
 	return lost, nil
 }
 
-// checkNewEpoch verifies a batch that raises the leader epoch from previous. No checksum covers that field, and a log that
-// ends with too high an epoch would win every comparison.
+// checkNewEpoch verifies a batch that raises the leader epoch from previous. No checksum covers that field, and a log
+// that ends with too high an epoch would win every comparison.
 //
 // The next batch confirms or refutes the epoch. For the last batch there is only Options.EpochLimit.
 func (r *recovery) checkNewEpoch(w *walker, h recordbatch.Header, previous int32) error {
@@ -66,7 +66,8 @@ func (r *recovery) checkNewEpoch(w *walker, h recordbatch.Header, previous int32
 		copy(b[:], w.window[at-w.at:])
 	} else if at+int64(len(b)) <= w.limit {
 		err = readFull(w.file, b[:], at)
-	} else if s := (&view{segments: r.segments}).containing(h.NextOffset()); s.base == h.NextOffset() && s.size.Load() >= int64(len(b)) {
+	} else if s := (&view{segments: r.segments}).containing(h.NextOffset()); s.base == h.NextOffset() &&
+		s.size.Load() >= int64(len(b)) {
 		err = s.withFile(func(file vfs.File) error { return readFull(file, b[:], 0) })
 	}
 	limit := r.log.opts.EpochLimit
@@ -77,5 +78,6 @@ func (r *recovery) checkNewEpoch(w *walker, h recordbatch.Header, previous int32
 	if !wrong {
 		return err
 	}
-	return cmp.Or(err, fmt.Errorf("%w: leader epoch %d of the batch at offset %d is too high", ErrCorruptBatch, h.LeaderEpoch, h.BaseOffset))
+	return cmp.Or(err, fmt.Errorf("%w: leader epoch %d of the batch at offset %d is too high",
+		ErrCorruptBatch, h.LeaderEpoch, h.BaseOffset))
 }

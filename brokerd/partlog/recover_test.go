@@ -56,7 +56,10 @@ func TestRecoveryCutsWhatIsNotAsWritten(t *testing.T) {
 		{"a flipped bit below good data", secondSegment, func(b []byte) []byte { b[batch+100] ^= 4; return b }, 8, 17, 4, 1},
 		{"a length of 2 GiB", secondSegment, func(b []byte) []byte { be.PutUint32(b[batch+8:], 1<<31-1); return b }, 8, 17, 4, 1},
 		{"a negative length", secondSegment, func(b []byte) []byte { be.PutUint32(b[batch+8:], 1<<31); return b }, 8, 17, 4, 1},
-		{"a damaged header in the last segment", thirdSegment, func(b []byte) []byte { clear(b[batch : batch+20]); return b }, 14, 17, 7, 0},
+		{"a damaged header in the last segment", thirdSegment, func(b []byte) []byte {
+			clear(b[batch : batch+20])
+			return b
+		}, 14, 17, 7, 0},
 		{"a long length in the last segment", thirdSegment, func(b []byte) []byte { b[batch+9] = 1; return b }, 14, 17, 7, 0},
 		{"a length that ends in the last batch", thirdSegment, func(b []byte) []byte { b[10] ^= 1; return b }, 12, 17, 6, 0},
 		{"a wrong base offset", secondSegment, func(b []byte) []byte { be.PutUint64(b[batch:], 9); return b }, 8, 17, 4, 1},

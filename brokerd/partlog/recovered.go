@@ -45,7 +45,8 @@ func (r Recovered) String() string {
 	}
 	parts := []string{fmt.Sprintf("not closed cleanly, checked %d bytes from offset %d", r.CheckedBytes, r.CheckedFrom)}
 	if r.CutAt != NoOffset {
-		parts = append(parts, fmt.Sprintf("cut at offset %d (%d bytes, %d whole segments: %s)", r.CutAt, r.CutBytes, r.CutSegments, r.Reason))
+		parts = append(parts, fmt.Sprintf("cut at offset %d (%d bytes, %d whole segments: %s)",
+			r.CutAt, r.CutBytes, r.CutSegments, r.Reason))
 		if r.LostTo != NoOffset {
 			parts = append(parts, fmt.Sprintf("offsets %d to %d are lost", r.CutAt, r.LostTo))
 		} else {

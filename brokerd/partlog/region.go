@@ -13,7 +13,8 @@ import (
 // RegionBytesMin is the smallest Region. Copying fewer bytes is cheaper than the system calls of a region.
 const RegionBytesMin = 32 << 10
 
-// smallBatchesPerRead is how many batches below 4 KiB maybeSpan reads at once. Of larger ones it reads only the headers.
+// smallBatchesPerRead is how many batches below 4 KiB maybeSpan reads at once.
+// Of larger ones it reads only the headers.
 const smallBatchesPerRead = 64
 
 // Socket is a connection to which a Region can be sent, such as a *net.TCPConn.
@@ -99,8 +100,9 @@ func (l *Log) allowsRegion(file vfs.File, first recordbatch.Header) bool {
 	return sendable && !l.unmarkable.Load() && first.RecordCount > 0 && first.BaseOffset >= l.TruncationFloor()
 }
 
-// maybeSpan sets r.span to the whole batches below upTo in the most bytes at start, and returns the offset after them. It
-// reports false if they are too few for a region. It also does so after an error, which the ordinary read then reports.
+// maybeSpan sets r.span to the whole batches below upTo in the most bytes at start, and returns the offset after them.
+// It reports false if they are too few for a region.
+// It also does so after an error, which the ordinary read then reports.
 //
 // It checks every header, because no checksum lets a consumer find a wrong base offset or leader epoch.
 func (l *Log) maybeSpan(v *view, r *logRead, w walker, base, most, upTo int64) (next int64, ok bool) {
@@ -132,8 +134,8 @@ func (l *Log) maybeSpan(v *view, r *logRead, w walker, base, most, upTo int64) (
 	return next, true
 }
 
-// openRegion returns the region of a span. It returns nil if too many regions are open, if the file cannot be marked, or if
-// the log has changed since the read.
+// openRegion returns the region of a span. It returns nil if too many regions are open, if the file cannot be marked,
+// or if the log has changed since the read.
 func (l *Log) openRegion(at span) *Region {
 	s := at.segment
 	if !s.log.ReserveRegion() {

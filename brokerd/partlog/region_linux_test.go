@@ -34,7 +34,9 @@ type realLog struct {
 
 func newRealLog(t *testing.T, fsys vfs.FS) *realLog {
 	t.Helper()
-	x := &realLog{txnLog: &txnLog{t: t, now: clock, epochs: map[int64]int16{}, opts: options(fsys)}, t: t, path: filepath.Join(t.TempDir(), "topic-0")}
+	x := &realLog{txnLog: &txnLog{
+		t: t, now: clock, epochs: map[int64]int16{}, opts: options(fsys),
+	}, t: t, path: filepath.Join(t.TempDir(), "topic-0")}
 	if err := unix.Setxattr(filepath.Dir(x.path), "user.test", []byte{1}, 0); err != nil {
 		t.Skipf("the file system of TMPDIR has no extended attributes: %v", err)
 	}
@@ -181,8 +183,8 @@ func TestRecoveryDoesNotChangeWhatAKilledProcessHasSent(t *testing.T) {
 	}
 }
 
-// Truncations and region reads run at the same time. Each round has its own letter, so a batch that was changed fails its
-// checksum.
+// Truncations and region reads run at the same time. Each round has its own letter, so a batch that was changed fails
+// its checksum.
 func TestRegionsDuringTruncations(t *testing.T) {
 	x := newRealLog(t, vfs.OSFS{})
 	x.fill(12, "a")
@@ -239,7 +241,8 @@ func TestOnlyATruncationOfSentBytesCopiesTheSegment(t *testing.T) {
 		t.Error("want one copy for the first truncation below the high watermark, and none for the next")
 	}
 	send(10)
-	x.must(unix.Setxattr(x.firstFile(), sentAttribute, binary.BigEndian.AppendUint64([]byte("old boot"), everything), unix.XATTR_REPLACE))
+	x.must(unix.Setxattr(x.firstFile(), sentAttribute,
+		binary.BigEndian.AppendUint64([]byte("old boot"), everything), unix.XATTR_REPLACE))
 	if copies(9) {
 		t.Error("a mark from before the machine's restart has caused a copy")
 	}
@@ -273,10 +276,12 @@ func TestARegionHasTheBatchesOfAnOrdinaryRead(t *testing.T) {
 			x.must(err)
 			regions, aborted = regions+1, aborted+len(got.Aborted)
 		}
-		if !bytes.Equal(got.Records, want.Records) || got.FirstOffset != want.FirstOffset || got.NextOffset != want.NextOffset ||
+		if !bytes.Equal(got.Records, want.Records) ||
+			got.FirstOffset != want.FirstOffset || got.NextOffset != want.NextOffset ||
 			want.Aborted != nil && !slices.Equal(got.Aborted, want.Aborted) {
 			t.Fatalf("%+v: got %d bytes from %d to %d with %v, want %d from %d to %d with %v",
-				r, len(got.Records), got.FirstOffset, got.NextOffset, got.Aborted, len(want.Records), want.FirstOffset, want.NextOffset, want.Aborted)
+				r, len(got.Records), got.FirstOffset, got.NextOffset, got.Aborted,
+				len(want.Records), want.FirstOffset, want.NextOffset, want.Aborted)
 		}
 	}
 	if regions < 100 || aborted < 100 {
@@ -381,7 +386,8 @@ func TestOnlyTheErrorsOfTheFileAreStorageErrors(t *testing.T) {
 				tt.before(x, sender)
 			}
 			got, err := transfer(region, sender, receiver)
-			if (err != nil) != tt.failed || errors.Is(err, partlog.ErrStorage) != tt.storage || err == nil && !bytes.Equal(got, want) {
+			if (err != nil) != tt.failed || errors.Is(err, partlog.ErrStorage) != tt.storage ||
+				err == nil && !bytes.Equal(got, want) {
 				t.Errorf("got %d of %d bytes and the error %v", len(got), len(want), err)
 			}
 		})

@@ -33,8 +33,8 @@ type savedState struct {
 // dueState captures the state of the active segment, or returns nil if too little was flushed since it was saved.
 // flushing is true if the caller flushes in any case. l.disk and l.writer must be held.
 //
-// Saving rewrites the whole index. So it waits for as many new bytes as the index has, or a slow durable partition would
-// write mostly indexes. Recovery reads at most that much below the recovery point.
+// Saving rewrites the whole index. So it waits for as many new bytes as the index has, or a slow durable partition
+// would write mostly indexes. Recovery reads at most that much below the recovery point.
 func (l *Log) dueState(flushing bool) *savedState {
 	s := l.view.Load().active()
 	flushed, entries := s.synced, s.index.Load().entries
@@ -142,6 +142,7 @@ func (r *recovery) producersAtBase() *producers {
 	if r.checked == 0 && (r.end == 0 || len(offsetsOf(r.names, snapshotSuffix)) == 0) {
 		return newProducers(l.opts.MaxProducers)
 	}
-	ps, _ := readSnapshot(l.opts.FS, l.dir, r.end, l.opts.MaxProducers) // loadProducers finds another, or reports the error
+	// loadProducers finds another, or reports the error
+	ps, _ := readSnapshot(l.opts.FS, l.dir, r.end, l.opts.MaxProducers)
 	return ps
 }

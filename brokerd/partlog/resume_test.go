@@ -72,7 +72,9 @@ func (x *txnLog) state() string {
 	end := x.l.EndOffset()
 	fmt.Fprintln(&out, end, x.l.LastStableOffset(end), x.l.LastRecordEpoch(), x.l.ActiveProducers())
 	for offset := x.l.StartOffset(); offset < end; offset += 1 + end/16 {
-		info, err := x.l.ReadWith(partlog.ReadRequest{Offset: offset, MaxBytes: 2000, UpTo: math.MaxInt64, MinOneBatch: true, ListAborted: true})
+		info, err := x.l.ReadWith(partlog.ReadRequest{
+			Offset: offset, MaxBytes: 2000, UpTo: math.MaxInt64, MinOneBatch: true, ListAborted: true,
+		})
 		found, _, _, _, timeErr := x.l.OffsetForTimestamp(clock.UnixMilli() + offset)
 		x.must(errors.Join(err, timeErr))
 		fmt.Fprintln(&out, info.FirstOffset, info.NextOffset, info.Aborted, found, x.l.EpochAt(offset))
@@ -121,7 +123,8 @@ func TestRecoveryReadsWhatFollowsTheRecoveryPointOnce(t *testing.T) {
 				for crash := range 2 {
 					// One seek window finds the end of the saved prefix.
 					if read, most := x.openMetered(x.disk.Kill()), written+written/50+8<<10; read > most {
-						t.Errorf("crash %d: read %d bytes, want at most %d for the %d after the recovery point", crash, read, most, written)
+						t.Errorf("crash %d: read %d bytes, want at most %d for the %d after the recovery point",
+							crash, read, most, written)
 					}
 					if got := x.state(); got != want || x.l.Recovered().CutAt != partlog.NoOffset {
 						t.Fatalf("crash %d: %s\n%s\nbefore the crash:\n%s", crash, x.l.Recovered(), got, want)
@@ -162,7 +165,8 @@ func TestAPowerCutDoesNotReviveACleanMarkBesideANewerSnapshot(t *testing.T) {
 	}
 }
 
-// Each story replaces the batches of a saved prefix with others of the same sizes and offsets, but with later timestamps.
+// Each story replaces the batches of a saved prefix with others of the same sizes and offsets, but with later
+// timestamps.
 func TestASavedPrefixDoesNotOutliveItsBatches(t *testing.T) {
 	const index, snapshot = "00000000000000000000.index", "00000000000000000008.snapshot"
 	appendAt := func(x *txnLog, ts int64) {
@@ -234,7 +238,8 @@ func TestCheckpointsKeepTheSnapshotOfTheLastRoll(t *testing.T) {
 	}
 	x.must(x.l.TruncateTo(base + 1))
 	if names := dump(t, x.disk); x.producer(2).ID != 2 || x.l.Segments() != 1 {
-		t.Fatalf("%d segments, producers %v, %d snapshots", x.l.Segments(), x.l.ActiveProducers(), strings.Count(names, ".snapshot"))
+		t.Fatalf("%d segments, producers %v, %d snapshots",
+			x.l.Segments(), x.l.ActiveProducers(), strings.Count(names, ".snapshot"))
 	}
 }
 

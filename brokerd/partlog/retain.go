@@ -188,8 +188,8 @@ func (l *Log) deleteOldest(n int) (int, error) {
 // checkpoint writes the checkpoint that Retain describes. l.disk must be held.
 //
 // The order is records, then the files of sealed segments, then the recovery point, then the state of the active
-// segment, which recovery uses only up to that point. A crash in between only makes the next recovery scan more. An idle
-// log writes nothing here.
+// segment, which recovery uses only up to that point. A crash in between only makes the next recovery scan more. An
+// idle log writes nothing here.
 func (l *Log) checkpoint(now time.Time) error {
 	l.writer.lock()
 	err := l.writable()

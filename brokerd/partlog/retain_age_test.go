@@ -72,7 +72,8 @@ func TestRetentionGoesByTheTimestampsOfTheRecords(t *testing.T) {
 					t.Fatal(err)
 				}
 				if gone := l.StartOffset() == l.EndOffset(); gone != look.gone || !gone && l.StartOffset() != 0 {
-					t.Errorf("%s, reopened %v: after %s it begins at %d of %d", row.name, reopened, look.age, l.StartOffset(), l.EndOffset())
+					t.Errorf("%s, reopened %v: after %s it begins at %d of %d",
+						row.name, reopened, look.age, l.StartOffset(), l.EndOffset())
 				}
 			}
 		}
@@ -98,7 +99,8 @@ func TestADamagedRecordCountDoesNotMakeRetentionDelete(t *testing.T) {
 	segment := get(t, disk, firstSegment)
 	segment[recordbatch.HeaderBytes-1] ^= 2
 	put(t, disk, firstSegment, segment)
-	if _, err := l.Retain(partlog.RetentionPolicy{Age: time.Hour, Bytes: -1, UpTo: l.EndOffset()}, clock); err != nil || l.StartOffset() != 0 {
+	_, err := l.Retain(partlog.RetentionPolicy{Age: time.Hour, Bytes: -1, UpTo: l.EndOffset()}, clock)
+	if err != nil || l.StartOffset() != 0 {
 		t.Errorf("the log starts at %d: %v", l.StartOffset(), err)
 	}
 }

@@ -118,7 +118,8 @@ func (s *segment) walker(file vfs.File, window []byte, position int64) walker {
 	return walker{file: file, position: position, limit: s.size.Load(), window: window}
 }
 
-// scan runs walk with a walker that starts at position and has a large buffer. It does nothing at the end of the segment.
+// scan runs walk with a walker that starts at position and has a large buffer.
+// It does nothing at the end of the segment.
 func (s *segment) scan(position int64, walk func(w *walker) error) error {
 	if position >= s.size.Load() {
 		return nil
@@ -183,8 +184,8 @@ func (l *Log) rollFor(h recordbatch.Header) (*segment, error) {
 	return active, nil
 }
 
-// RollIfOlder seals the active segment if its first batch has reached the given age, so that it can be compacted without
-// another append.
+// RollIfOlder seals the active segment if its first batch has reached the given age, so that it can be compacted
+// without another append.
 func (l *Log) RollIfOlder(age time.Duration) error {
 	l.writer.lock()
 	defer l.writer.unlock()
@@ -200,7 +201,8 @@ func (l *Log) RollIfOlder(age time.Duration) error {
 }
 
 // restoreAge estimates the age of a segment that an earlier process began, from the timestamp of its first batch to
-// untilMs. Otherwise a broker that restarts more often than segment.ms would never roll by age. Log.writer must be held.
+// untilMs. Otherwise a broker that restarts more often than segment.ms would never roll by age.
+// Log.writer must be held.
 func (s *segment) restoreAge(untilMs int64) {
 	if s.reopened && s.size.Load() > 0 {
 		// An unreadable old batch must not fail an append. Its readers report it.

@@ -63,7 +63,8 @@ func TestTheLastRecordOfALogSurvivesCompaction(t *testing.T) {
 // The topic became compacted after these records were written. kafka-go and kafkajs spin on an empty batch at the end.
 func TestALastRecordWithoutAKeySurvivesCompaction(t *testing.T) {
 	l := mustOpen(t, options(newDisk()))
-	batch, err := recordbatch.Build([]recordbatch.Record{{Value: []byte("1")}, {Value: []byte("2")}}, recordbatch.BuildOptions{})
+	batch, err := recordbatch.Build([]recordbatch.Record{{Value: []byte("1")}, {Value: []byte("2")}},
+		recordbatch.BuildOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

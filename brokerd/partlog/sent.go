@@ -8,17 +8,17 @@ import (
 	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
-// sendfile(2) does not copy. The socket refers to the file's pages until the peer has received them, and on loopback until
-// it has read them. Closing the socket or killing the process does not end that. But ftruncate(2) fills the rest of a page
-// with zeros, and the next append writes there.
+// sendfile(2) does not copy. The socket refers to the file's pages until the peer has received them, and on loopback
+// until it has read them. Closing the socket or killing the process does not end that. But ftruncate(2) fills the rest
+// of a page with zeros, and the next append writes there.
 //
 // So bytes that were part of a Region never change (I33, docs/internals/design/partition-log.md#sendfile). Each segment
 // file has a mark for the end of such bytes. A truncation below the mark replaces the file with a copy, and shortens
 // the copy. Regions end below the high watermark, so only an unclean election or damage needs that. All other changes
 // append to a file or delete it, and both leave those bytes as they are.
 
-// maybeMarkSent raises the mark of a file to end, and reports whether the mark covers end now. It does nothing if the log has
-// changed since generation, because file may then belong to another segment.
+// maybeMarkSent raises the mark of a file to end, and reports whether the mark covers end now. It does nothing if the
+// log has changed since generation, because file may then belong to another segment.
 func (l *Log) maybeMarkSent(s *segment, file vfs.SendableFile, end int64, generation uint64) bool {
 	l.writer.lock()
 	defer l.writer.unlock()
@@ -40,10 +40,11 @@ func (l *Log) maybeMarkSent(s *segment, file vfs.SendableFile, end int64, genera
 }
 
 // unshare prepares the truncation of segment number i at position. If sockets may refer to later bytes, it replaces the
-// file with a copy. It returns the current view. After ErrNoSpace the log is unchanged. l.disk and l.writer must be held.
+// file with a copy. It returns the current view. After ErrNoSpace the log is unchanged.
+// l.disk and l.writer must be held.
 //
-// Both files have the same content, so a crash may keep either. The clean mark goes first. After a crash between the rename
-// and its sync, the next process must not assume that the directory is synced.
+// Both files have the same content, so a crash may keep either. The clean mark goes first. After a crash between the
+// rename and its sync, the next process must not assume that the directory is synced.
 func (l *Log) unshare(v *view, i int, position int64) (*view, error) {
 	old := v.segments[i]
 	copied, err := old.maybeCopy(position)
@@ -66,8 +67,8 @@ func (l *Log) unshare(v *view, i int, position int64) (*view, error) {
 	})
 }
 
-// unshare is like Log.unshare for the last segment, which recovery shortens to its size. The mark is higher only if a batch
-// was sent and is damaged now.
+// unshare is like Log.unshare for the last segment, which recovery shortens to its size. The mark is higher only if a
+// batch was sent and is damaged now.
 func (r *recovery) unshare() error {
 	l, last := r.log, &r.segments[len(r.segments)-1]
 	old := *last
@@ -82,8 +83,8 @@ func (r *recovery) unshare() error {
 	return errors.Join(old.close(), l.opts.FS.SyncDir(l.dir))
 }
 
-// maybeCopy writes a durable copy of the segment to a temporary file if the mark is above position, and reports whether it
-// did. A mark that cannot be read counts as above.
+// maybeCopy writes a durable copy of the segment to a temporary file if the mark is above position, and reports whether
+// it did. A mark that cannot be read counts as above.
 func (s *segment) maybeCopy(position int64) (copied bool, err error) {
 	name := segmentFile(s.dir, s.base, logSuffix+tmpSuffix)
 	err = s.withFile(func(file vfs.File) error {
@@ -95,7 +96,8 @@ func (s *segment) maybeCopy(position int64) (copied bool, err error) {
 			return nil
 		}
 		if err := copyFile(s.opts.FS, name, from, s.size.Load()); err != nil {
-			return errors.Join(fmt.Errorf("copy the %d bytes of segment %d, which consumers may still be receiving: %w", s.size.Load(), s.base, noSpace(err)), removeFile(s.opts.FS, name))
+			return errors.Join(fmt.Errorf("copy the %d bytes of segment %d, which consumers may still be receiving: %w",
+				s.size.Load(), s.base, noSpace(err)), removeFile(s.opts.FS, name))
 		}
 		copied = true
 		return nil
@@ -129,8 +131,8 @@ func copyFile(fsys vfs.FS, name string, from vfs.File, size int64) (err error) {
 	return to.Sync()
 }
 
-// adoptCopy renames the copy of a segment over its file, and returns the segment for the new file. The caller must close
-// the old segment and sync the directory.
+// adoptCopy renames the copy of a segment over its file, and returns the segment for the new file. The caller must
+// close the old segment and sync the directory.
 func (l *Log) adoptCopy(old *segment) (*segment, error) {
 	name := segmentFile(l.dir, old.base, logSuffix)
 	if err := l.opts.FS.Rename(name+tmpSuffix, name); err != nil {

@@ -45,7 +45,8 @@ func sentStory(t *testing.T, disk *partlogtest.CrashFS) *story {
 	return s
 }
 
-// After a kill, the check appends, flushes and then cuts the power. That finds a rename which no process has synced (I17).
+// After a kill, the check appends, flushes and then cuts the power.
+// That finds a rename which no process has synced (I17).
 func TestCrashAtEveryWriteOfATruncationThatCopies(t *testing.T) {
 	for _, offset := range []int64{9, 3} {
 		for cut, done := 0, false; !done; cut++ {
@@ -63,7 +64,8 @@ func TestCrashAtEveryWriteOfATruncationThatCopies(t *testing.T) {
 				wantError(t, err, partlogtest.ErrPowerCut)
 			}
 			for name, after := range map[string]*partlogtest.CrashFS{
-				"killed": disk.Kill(), "power cut": disk.PowerCut(), "torn": disk.TornPowerCut(rand.New(rand.NewPCG(1, uint64(cut)))),
+				"killed": disk.Kill(), "power cut": disk.PowerCut(),
+				"torn": disk.TornPowerCut(rand.New(rand.NewPCG(1, uint64(cut)))),
 			} {
 				t.Run(fmt.Sprintf("to %d, before change %d, %s", offset, cut, name), func(t *testing.T) { s.h.check(t, after, s.opts, true) })
 			}
@@ -82,7 +84,8 @@ func TestATruncationWaitsForSpaceForItsCopy(t *testing.T) {
 	})
 	wantNoSpace(t, s.l.TruncateTo(3))
 	names, err := disk.ReadDir(dir)
-	if got := readAll(t, s.l); err != nil || !equalBatches(got, s.h.before) || slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, ".tmp") }) {
+	if got := readAll(t, s.l); err != nil || !equalBatches(got, s.h.before) ||
+		slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, ".tmp") }) {
 		t.Fatalf("the log has %s in the files %q: %v", describe(got), names, err)
 	}
 	disk.Hook(nil)

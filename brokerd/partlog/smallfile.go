@@ -49,7 +49,8 @@ func openEnvelope(magic string, file []byte) (version uint32, body []byte, err e
 	case err != nil:
 		return 0, nil, err
 	case version == 0 || version > newestVersion(magic):
-		return 0, nil, fmt.Errorf("%w: version %d, this build supports 1 to %d", ErrUnsupportedVersion, version, newestVersion(magic))
+		return 0, nil, fmt.Errorf("%w: version %d, this build supports 1 to %d",
+			ErrUnsupportedVersion, version, newestVersion(magic))
 	}
 	return version, body, nil
 }

@@ -99,8 +99,8 @@ func (l *Log) NextTimestamp(offset, upTo int64) (timestamp int64, ok bool, err e
 	return timestamp, ok && err == nil, err
 }
 
-// verifyOnce verifies the batches from an offset up to the one with the header last, unless it has recently done that. A
-// group that has stopped would otherwise cost a whole batch of each partition in every sample of its lag.
+// verifyOnce verifies the batches from an offset up to the one with the header last, unless it has recently done that.
+// A group that has stopped would otherwise cost a whole batch of each partition in every sample of its lag.
 func (l *Log) verifyOnce(v *view, from, end int64, last recordbatch.Header) error {
 	sum := crc32.Checksum(fmt.Append(nil, from, last), castagnoli)
 	slot := &l.verified[sum%uint32(len(l.verified))]

@@ -180,8 +180,8 @@ func (l *Log) commitTransactional(active *segment, h recordbatch.Header, batch [
 	}
 }
 
-// TransactionalEnd returns an offset above all records and markers of transactions, or 0 if the log has none. It can be too
-// high after Open or a truncation. It takes no lock.
+// TransactionalEnd returns an offset above all records and markers of transactions, or 0 if the log has none. It can be
+// too high after Open or a truncation. It takes no lock.
 func (l *Log) TransactionalEnd() int64 { return l.transactionalEnd.Load() }
 
 // findTransactionalEnd sets TransactionalEnd for a log that is not in use yet. A killed process may have left the last
@@ -291,7 +291,8 @@ func (l *Log) AppendMarker(m recordbatch.Marker, leaderEpoch int32, from MarkerS
 // to an earlier transaction than the open one.
 func (ps *producers) checkMarker(m recordbatch.Marker, leaderEpoch int32, from MarkerSource) (repeat bool, err error) {
 	if m.ProducerID < 0 || m.ProducerEpoch < 0 {
-		return false, fmt.Errorf("%w: marker for producer %d in epoch %d, expected no negative number", ErrInvalidProducerEpoch, m.ProducerID, m.ProducerEpoch)
+		return false, fmt.Errorf("%w: marker for producer %d in epoch %d, expected no negative number",
+			ErrInvalidProducerEpoch, m.ProducerID, m.ProducerEpoch)
 	}
 	p := ps.byID[m.ProducerID]
 	if p == nil {
@@ -309,7 +310,8 @@ func (ps *producers) checkMarker(m recordbatch.Marker, leaderEpoch int32, from M
 		return true, nil
 	}
 	if from.TV2 && m.ProducerEpoch == p.epoch && ps.txns.isOpen(m.ProducerID) {
-		return false, fmt.Errorf("%w: the marker for producer %d belongs to the transaction before epoch %d", ErrInvalidProducerEpoch, m.ProducerID, p.epoch)
+		return false, fmt.Errorf("%w: the marker for producer %d belongs to the transaction before epoch %d",
+			ErrInvalidProducerEpoch, m.ProducerID, p.epoch)
 	}
 	return false, nil
 }
@@ -322,7 +324,8 @@ func (ps *producers) checkOperatorMarker(m recordbatch.Marker) (coordinatorEpoch
 	case !ps.txns.isOpen(m.ProducerID):
 		return 0, fmt.Errorf("%w: producer %d has no open transaction in this partition", ErrInvalidTxnState, m.ProducerID)
 	case m.ProducerEpoch != p.epoch:
-		return 0, fmt.Errorf("%w: marker for producer %d in epoch %d, the open transaction has epoch %d", ErrInvalidProducerEpoch, m.ProducerID, m.ProducerEpoch, p.epoch)
+		return 0, fmt.Errorf("%w: marker for producer %d in epoch %d, the open transaction has epoch %d",
+			ErrInvalidProducerEpoch, m.ProducerID, m.ProducerEpoch, p.epoch)
 	case p.marker == nil:
 		return 0, nil
 	}

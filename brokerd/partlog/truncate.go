@@ -18,8 +18,8 @@ import (
 // Batches are never split. If one batch holds offsets 40 to 49, TruncateTo(45) leaves the end at 40. Callers must read
 // EndOffset afterwards.
 //
-// Removing batches that were part of a Region needs space for a copy of their segment. Without it, the error is ErrNoSpace
-// and the log is unchanged.
+// Removing batches that were part of a Region needs space for a copy of their segment. Without it, the error is
+// ErrNoSpace and the log is unchanged.
 func (l *Log) TruncateTo(offset int64) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: truncate to %d", ErrOffsetOutOfRange, offset)

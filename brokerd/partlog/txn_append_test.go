@@ -61,14 +61,17 @@ func (x *leaderOf) produce(w partlog.TxnWrite, want error) partlog.AppendInfo {
 
 func (x *leaderOf) mark(epoch int16, coordinatorEpoch int32, from partlog.MarkerSource, want error) partlog.AppendInfo {
 	x.t.Helper()
-	info, err := x.l.AppendMarker(recordbatch.Marker{ProducerID: 1, ProducerEpoch: epoch, CoordinatorEpoch: coordinatorEpoch}, x.leaderEpoch, from)
+	info, err := x.l.AppendMarker(recordbatch.Marker{
+		ProducerID: 1, ProducerEpoch: epoch, CoordinatorEpoch: coordinatorEpoch,
+	}, x.leaderEpoch, from)
 	x.want(err, want)
 	return info
 }
 
 // idempotent appends a batch outside any transaction.
 func (x *leaderOf) idempotent(id int64, epoch int16, sequence int32) error {
-	_, err := x.l.Append(batchOf(x.t, 1, 1, 0, &recordbatch.Producer{ID: id, Epoch: epoch, BaseSequence: sequence}), 0, partlog.AppendOptions{})
+	_, err := x.l.Append(batchOf(x.t, 1, 1, 0, &recordbatch.Producer{ID: id, Epoch: epoch, BaseSequence: sequence}),
+		0, partlog.AppendOptions{})
 	return err
 }
 
@@ -251,7 +254,8 @@ func TestTheLeaderChecksATransactionalProducer(t *testing.T) {
 			x.produce(tv1(3, 8), nil)
 		},
 		"only AppendMarker writes a control batch": func(x *leaderOf) {
-			_, err := x.l.Append(recordbatch.Marker{ProducerID: 1}.Batch(0), 0, partlog.AppendOptions{Origin: partlog.OriginCoordinator})
+			_, err := x.l.Append(recordbatch.Marker{ProducerID: 1}.Batch(0),
+				0, partlog.AppendOptions{Origin: partlog.OriginCoordinator})
 			x.want(err, partlog.ErrCorruptBatch)
 		},
 	})

@@ -62,11 +62,13 @@ func FuzzSnapshotWithTransactions(f *testing.F) {
 			return
 		}
 		encoded := ps.encode(100)
-		if again, err := decodeProducers(*encoded, 8); err != nil || !bytes.Equal(again.encode(100).sealed(), encoded.sealed()) {
+		if again, err := decodeProducers(*encoded, 8); err != nil ||
+			!bytes.Equal(again.encode(100).sealed(), encoded.sealed()) {
 			t.Fatalf("the snapshot reads back differently: %v", err)
 		}
 		for n := len(ps.txns.open); n > 0; n-- {
-			if apply(ps, ps.txns.open[n/2].producerID, 200-int64(n), &recordbatch.Marker{}); len(ps.txns.open) != n-1 || len(ps.txns.firstOf) != n-1 {
+			if apply(ps, ps.txns.open[n/2].producerID, 200-int64(n), &recordbatch.Marker{}); len(ps.txns.open) != n-1 ||
+				len(ps.txns.firstOf) != n-1 {
 				t.Fatalf("a marker leaves %+v of %d transactions", ps.txns, n)
 			}
 		}

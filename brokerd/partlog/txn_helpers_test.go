@@ -80,7 +80,8 @@ func (x *txnLog) write(id int64, keys ...string) { x.t.Helper(); x.must(x.tryWri
 
 func (x *txnLog) tryEnd(id int64, commit bool) error {
 	x.prepares++
-	_, err := x.l.AppendMarker(recordbatch.Marker{ProducerID: id, ProducerEpoch: x.epochs[id], Commit: commit}, 0, partlog.MarkerSource{PrepareOffset: x.prepares})
+	_, err := x.l.AppendMarker(recordbatch.Marker{ProducerID: id, ProducerEpoch: x.epochs[id], Commit: commit},
+		0, partlog.MarkerSource{PrepareOffset: x.prepares})
 	return err
 }
 
@@ -154,7 +155,8 @@ func (x *txnLog) markers() (offsets []int64) {
 func (x *txnLog) wantCommitted(want string) {
 	x.t.Helper()
 	for _, maxBytes := range []int{1, everything} {
-		found, err := consume(x.l, partlog.ReadRequest{Offset: x.l.StartOffset(), MaxBytes: maxBytes, UpTo: x.l.LastStableOffset(x.l.EndOffset())})
+		found, err := consume(x.l,
+			partlog.ReadRequest{Offset: x.l.StartOffset(), MaxBytes: maxBytes, UpTo: x.l.LastStableOffset(x.l.EndOffset())})
 		var got []string
 		for _, e := range found {
 			got = append(got, e.key+"="+e.value)

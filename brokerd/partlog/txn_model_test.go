@@ -15,7 +15,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
-var txnSeeds = flag.Int("txn-seeds", 0, "number of random logs with transactions; a tenth as many also crash at every write")
+var txnSeeds = flag.Int("txn-seeds", 0,
+	"number of random logs with transactions; a tenth as many also crash at every write")
 
 // txnBatchModel is a batch as it was appended. A marker has no keys, and a batch outside a transaction has producer -1.
 type txnBatchModel struct {
@@ -57,7 +58,8 @@ func (m *txnModel) markerOf(i int) (marker txnBatchModel, ended bool) {
 // stable returns the last stable offset of a log that knows the batches from known on.
 func (m *txnModel) stable(known int64) int64 {
 	for i, b := range m.batches {
-		if marker, ended := m.markerOf(i); b.next() > known && b.producer >= 0 && b.keys != nil && (!ended || marker.offset >= m.high) {
+		marker, ended := m.markerOf(i)
+		if b.next() > known && b.producer >= 0 && b.keys != nil && (!ended || marker.offset >= m.high) {
 			return min(max(b.offset, m.l.StartOffset()), m.high)
 		}
 	}
@@ -76,8 +78,8 @@ func (m *txnModel) committed() (records []entry) {
 	return records
 }
 
-// check compares a log with the model. A log may forget the part of a transaction below the log start offset, because only
-// a snapshot has it.
+// check compares a log with the model. A log may forget the part of a transaction below the log start offset, because
+// only a snapshot has it.
 func (m *txnModel) check(l *partlog.Log) error {
 	start, stable := l.StartOffset(), l.LastStableOffset(m.high)
 	if least, most := m.stable(0), m.stable(start); stable < least || stable > most {
@@ -90,7 +92,8 @@ func (m *txnModel) check(l *partlog.Log) error {
 			return err
 		}
 		for i, e := range all {
-			replaced := e.offset < m.cleanedTo && slices.ContainsFunc(all[i+1:], func(later entry) bool { return later.key == e.key })
+			replaced := e.offset < m.cleanedTo &&
+				slices.ContainsFunc(all[i+1:], func(later entry) bool { return later.key == e.key })
 			switch {
 			case e.offset < from || e.offset >= stable:
 			case len(got) > 0 && got[0] == e:
@@ -193,7 +196,9 @@ func (m *txnModel) reopen(disk *partlogtest.CrashFS) error {
 	names, _ := disk.ReadDir(dir) // a power cut can take the directory
 	careless := m.rnd.IntN(2) == 0
 	for _, name := range names {
-		derived := slices.ContainsFunc([]string{".aborted", ".index", ".snapshot"}, func(s string) bool { return len(name) > 20 && name[20:] == s })
+		derived := slices.ContainsFunc([]string{".aborted", ".index", ".snapshot"}, func(s string) bool {
+			return len(name) > 20 && name[20:] == s
+		})
 		if !careless || !derived || m.rnd.IntN(2) == 0 {
 			continue
 		}

@@ -54,7 +54,9 @@ func TestTheListHasTheAbortedTransactionsThatOverlapTheRead(t *testing.T) {
 		for _, c := range []struct {
 			from, to int64
 			want     string
-		}{{0, 1, "[{1 0}]"}, {0, 5, "[{1 0} {2 1} {3 3}]"}, {2, 3, "[{1 0} {2 1}]"}, {3, 5, "[{1 0} {3 3}]"}, {5, 6, "[]"}, {9, 10, "[{1 0} {3 3}]"}} {
+		}{{0, 1, "[{1 0}]"}, {0, 5, "[{1 0} {2 1} {3 3}]"}, {
+			2, 3, "[{1 0} {2 1}]",
+		}, {3, 5, "[{1 0} {3 3}]"}, {5, 6, "[]"}, {9, 10, "[{1 0} {3 3}]"}} {
 			info, err := x.l.ReadWith(partlog.ReadRequest{Offset: c.from, UpTo: c.to, MaxBytes: everything, ListAborted: true})
 			if got := fmt.Sprint(info.Aborted); err != nil || got != c.want {
 				t.Errorf("offsets %d to %d have the list %s, want %s: %v", c.from, c.to, got, c.want, err)
@@ -72,7 +74,8 @@ func TestDeletionCanCutIntoAnOpenTransaction(t *testing.T) {
 	x.must(x.l.SetStartOffset(1))
 	x.retain()
 	x.kill()
-	if stable, first := x.l.LastStableOffset(3), x.producer(1).TxnFirstOffset; stable != 1 || first != 0 || x.l.Segments() != 1 {
+	stable, first := x.l.LastStableOffset(3), x.producer(1).TxnFirstOffset
+	if stable != 1 || first != 0 || x.l.Segments() != 1 {
 		t.Fatalf("the last stable offset is %d, and the transaction begins at %d", stable, first)
 	}
 	x.end(1, abort)
@@ -155,7 +158,8 @@ func TestManyAbortsStartANewSegment(t *testing.T) {
 	t.Parallel()
 	const aborts = 1 << 16
 	x := newTxnLog(t)
-	data, marker := txnBatch(t, tv1(0, recordbatch.NoSequence), [2]string{"k", "v"}), recordbatch.Marker{ProducerID: 1}.Batch(0)
+	data, marker := txnBatch(t, tv1(0, recordbatch.NoSequence),
+		[2]string{"k", "v"}), recordbatch.Marker{ProducerID: 1}.Batch(0)
 	var batches []byte
 	for i := range int64(aborts) {
 		batches = append(append(batches, stamped(data, 2*i, 0)...), stamped(marker, 2*i+1, 0)...)
@@ -258,7 +262,8 @@ func TestACopiedDeleteHorizonDoesNotRemoveANeededMarker(t *testing.T) {
 	x.write(1, "a")
 	x.write(2, "b")
 	for id, commit := range []bool{commit, abort} {
-		marker, err := recordbatch.Filter(recordbatch.Marker{ProducerID: int64(id + 1), Commit: commit}.Batch(0), everything, 1, func(recordbatch.Record) bool { return true })
+		marker, err := recordbatch.Filter(recordbatch.Marker{ProducerID: int64(id + 1), Commit: commit}.Batch(0),
+			everything, 1, func(recordbatch.Record) bool { return true })
 		x.must(err)
 		_, err = x.l.AppendAsFollower(stamped(marker, x.l.EndOffset(), 0), 0)
 		x.must(err)

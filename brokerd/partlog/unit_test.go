@@ -71,7 +71,8 @@ func TestEpochHistoryStaysInOrder(t *testing.T) {
 		}
 	}
 	for start, want := range map[int64]epochHistory{
-		0: history, 10: history, 15: {{2, 15}, {3, 20}, {5, 40}}, 20: {{3, 20}, {5, 40}}, 39: {{3, 39}, {5, 40}}, 90: {{5, 90}},
+		0: history, 10: history, 15: {{2, 15}, {3, 20}, {5, 40}},
+		20: {{3, 20}, {5, 40}}, 39: {{3, 39}, {5, 40}}, 90: {{5, 90}},
 	} {
 		if got := history.truncateStart(start); !slices.Equal(got, want) {
 			t.Fatalf("start moved to %d: %v, want %v", start, got, want)
@@ -81,7 +82,8 @@ func TestEpochHistoryStaysInOrder(t *testing.T) {
 
 func TestSequencesWrapAtTheLargestInt32(t *testing.T) {
 	for _, test := range []struct{ sequence, delta, want int32 }{
-		{0, 0, 0}, {5, 3, 8}, {math.MaxInt32, 0, math.MaxInt32}, {math.MaxInt32, 1, 0}, {math.MaxInt32 - 1, 3, 1}, {0, math.MaxInt32, math.MaxInt32},
+		{0, 0, 0}, {5, 3, 8}, {math.MaxInt32, 0, math.MaxInt32}, {math.MaxInt32, 1, 0},
+		{math.MaxInt32 - 1, 3, 1}, {0, math.MaxInt32, math.MaxInt32},
 	} {
 		if got := addSequence(test.sequence, test.delta); got != test.want {
 			t.Fatalf("%d + %d = %d, want %d", test.sequence, test.delta, got, test.want)
@@ -101,20 +103,30 @@ func TestCoordinatorsSendNoSequences(t *testing.T) {
 	ps := newProducers(10)
 	ps.update(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: 7}, 0)
 	commit := recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1, Attributes: recordbatch.AttrTransactional}
-	verified := Verification{entry: ps.verificationEntry(TxnWrite{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1}, 0), producerEpoch: 2}.Confirmed(0)
+	verified := Verification{
+		entry: ps.verificationEntry(TxnWrite{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1}, 0), producerEpoch: 2,
+	}.Confirmed(0)
 	if _, err := ps.check(commit, AppendOptions{Origin: OriginCoordinator, Verification: verified}); err != nil {
 		t.Fatal(err)
 	}
 	ps.update(commit, 0)
-	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: 8}, AppendOptions{}); err != nil {
+	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: 8},
+		AppendOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	marker := recordbatch.Header{ProducerID: 1, ProducerEpoch: 3, BaseSequence: -1, Attributes: recordbatch.AttrTransactional | recordbatch.AttrControl}
+	marker := recordbatch.Header{
+		ProducerID: 1, ProducerEpoch: 3, BaseSequence: -1,
+		Attributes: recordbatch.AttrTransactional | recordbatch.AttrControl,
+	}
 	ps.update(marker, 0)
-	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 3, BaseSequence: 8}, AppendOptions{}); !errors.Is(err, ErrOutOfOrderSequence) {
+	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 3, BaseSequence: 8},
+		AppendOptions{}); !errors.Is(err, ErrOutOfOrderSequence) {
 		t.Fatal(err)
 	}
-	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1, Attributes: recordbatch.AttrControl}, AppendOptions{Origin: OriginCoordinator}); !errors.Is(err, ErrInvalidProducerEpoch) {
+	if _, err := ps.check(recordbatch.Header{
+		ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1, Attributes: recordbatch.AttrControl,
+	},
+		AppendOptions{Origin: OriginCoordinator}); !errors.Is(err, ErrInvalidProducerEpoch) {
 		t.Fatal(err)
 	}
 }
@@ -123,7 +135,10 @@ func TestSnapshotsReadBack(t *testing.T) {
 	ps := newProducers(100)
 	for id := range int64(20) {
 		for i := range int32(id % 8) {
-			ps.update(recordbatch.Header{ProducerID: id, ProducerEpoch: int16(id), BaseSequence: 3 * i, LastOffsetDelta: 2, BaseOffset: id * int64(i), MaxTimestamp: 50 + id}, 7)
+			ps.update(recordbatch.Header{
+				ProducerID: id, ProducerEpoch: int16(id), BaseSequence: 3 * i,
+				LastOffsetDelta: 2, BaseOffset: id * int64(i), MaxTimestamp: 50 + id,
+			}, 7)
 		}
 	}
 	raw := ps.encode(77)

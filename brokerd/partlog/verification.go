@@ -48,8 +48,8 @@ func (v Verification) Confirmed(coordinatorEpoch int32) Verification {
 // verificationEntry is shared by all verifications of a producer since its last marker, like Kafka's
 // VerificationStateEntry. Log.writer guards it.
 //
-// It is made from requests that the coordinator has not confirmed yet, and any client can name any producer. So a request
-// never replaces it. Otherwise a client of one group could keep other producers from committing their offsets.
+// It is made from requests that the coordinator has not confirmed yet, and any client can name any producer. So a
+// request never replaces it. Otherwise a client of one group could keep other producers from committing their offsets.
 type verificationEntry struct {
 	// epoch is the highest producer epoch among the verifications. tv2 and lowestSequence belong to it.
 	epoch int16

@@ -19,7 +19,8 @@ const (
 	scanWindowBytes = 256 << 10
 	// magicPosition is the place of the magic byte in a batch.
 	magicPosition = 16
-	// failedChecksumsMax ends lastIntact. Forged headers inside records could otherwise make it read the same bytes for hours.
+	// failedChecksumsMax ends lastIntact. Forged headers inside records could otherwise make it read the same bytes for
+	// hours.
 	failedChecksumsMax = 64
 )
 
@@ -67,7 +68,8 @@ func (w *walker) header() (recordbatch.Header, error) {
 		return recordbatch.Header{}, err
 	}
 	if h.Size() > left {
-		return recordbatch.Header{}, fmt.Errorf("%w: batch has %d bytes, but only %d are left in the segment", ErrCorruptBatch, h.Size(), left)
+		return recordbatch.Header{}, fmt.Errorf("%w: batch has %d bytes, but only %d are left in the segment",
+			ErrCorruptBatch, h.Size(), left)
 	}
 	return h, nil
 }
@@ -156,8 +158,8 @@ func (w *walker) checkCRC(h recordbatch.Header) error {
 	return compareCRC(h, sum)
 }
 
-// marker returns the marker in the next batch, which has header h, or nil. It verifies the checksum of a marker, because
-// one bit distinguishes a commit from an abort.
+// marker returns the marker in the next batch, which has header h, or nil. It verifies the checksum of a marker,
+// because one bit distinguishes a commit from an abort.
 func (w *walker) marker(h recordbatch.Header) (*recordbatch.Marker, error) {
 	if !mayBeMarker(h) {
 		return nil, nil

@@ -28,7 +28,8 @@ func Check(text string) error {
 		return fmt.Errorf("the regular expression has %d bytes, and the limit is %d", len(text), bytesMax)
 	}
 	if len(unicodeElement.FindAllStringIndex(text, unicodeMax+1)) > unicodeMax {
-		return fmt.Errorf("the regular expression has more than %d Unicode classes, code points or ranges; use fewer", unicodeMax)
+		return fmt.Errorf("the regular expression has more than %d Unicode classes, code points or ranges; use fewer",
+			unicodeMax)
 	}
 	parsed, err := syntax.Parse(text, syntax.Perl)
 	if err != nil {

@@ -85,10 +85,11 @@ func readInto(plain []byte, r io.Reader) ([]byte, error) {
 // zstdWindowBytesMax is the largest window that Java's consumer reads.
 const zstdWindowBytesMax = 1 << 27
 
-// mustNewZstdDecoder returns a decoder for DecodeAll, which is limited to the capacity of its output buffer. Streaming would
-// allocate a window of whatever size the frame declares.
+// mustNewZstdDecoder returns a decoder for DecodeAll, which is limited to the capacity of its output buffer. Streaming
+// would allocate a window of whatever size the frame declares.
 func mustNewZstdDecoder() *zstd.Decoder {
-	d, err := zstd.NewReader(nil, zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxWindow(zstdWindowBytesMax), zstd.WithDecoderConcurrency(1))
+	d, err := zstd.NewReader(nil, zstd.WithDecodeAllCapLimit(true),
+		zstd.WithDecoderMaxWindow(zstdWindowBytesMax), zstd.WithDecoderConcurrency(1))
 	if err != nil {
 		panic(err) // the options are constant
 	}

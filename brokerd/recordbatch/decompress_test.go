@@ -114,8 +114,9 @@ func TestClaimedSizesAreNotAllocated(t *testing.T) {
 	}
 	claim := binary.AppendUvarint(nil, 512<<20)
 	for name, body := range map[string][]byte{
-		"snappy":        claim,
-		"snappy xerial": append(append(append([]byte{}, xerialMagic...), 0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, byte(len(claim))), claim...),
+		"snappy": claim,
+		"snappy xerial": append(append(append([]byte{}, xerialMagic...), 0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, byte(len(claim))),
+			claim...),
 		"xerial length": append(append([]byte{}, xerialMagic...), 0, 0, 0, 1, 0, 0, 0, 1, 0x7f, 0xff, 0xff, 0xff),
 	} {
 		t.Run(name, func(t *testing.T) {

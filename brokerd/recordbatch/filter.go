@@ -76,7 +76,8 @@ func (w *workspace) filter(b, plain []byte, horizonMs int64, keep func(Record) b
 		h.MaxTimestamp = newest
 	}
 	h.RecordCount = count
-	return w.wrap(h, refill(was, h, plain, stays), Compression{Codec: h.Codec(), Xerial: bytes.HasPrefix(b[HeaderBytes:], xerialMagic)})
+	return w.wrap(h, refill(was, h, plain, stays),
+		Compression{Codec: h.Codec(), Xerial: bytes.HasPrefix(b[HeaderBytes:], xerialMagic)})
 }
 
 // refill encodes the kept records with timestamps relative to the new header.
@@ -103,7 +104,8 @@ func (w *workspace) wrap(h Header, plain []byte, c Compression) ([]byte, error) 
 		return nil, fmt.Errorf("compress %s: %w", h.Codec(), err)
 	}
 	if len(body) > math.MaxInt32-HeaderBytes {
-		return nil, fmt.Errorf("%w: the records need %d bytes, which overflows the batch length field", ErrTooLarge, len(body))
+		return nil, fmt.Errorf("%w: the records need %d bytes, which overflows the batch length field",
+			ErrTooLarge, len(body))
 	}
 	h.Length = int32(HeaderBytes - prefixBytes + len(body))
 	batch := append(h.append(make([]byte, 0, HeaderBytes+len(body))), body...)

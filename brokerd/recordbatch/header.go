@@ -117,8 +117,9 @@ func decode(b []byte) Header {
 	}
 }
 
-// EditHeader calls edit, which may change the header of batch, and then updates the checksum without reading the records.
-// The leader can therefore set the append time while it holds the partition's lock. A wrong checksum stays wrong.
+// EditHeader calls edit, which may change the header of batch, and then updates the checksum without reading the
+// records. The leader can therefore set the append time while it holds the partition's lock.
+// A wrong checksum stays wrong.
 //
 // A CRC is linear. If the checksum of the header changes by d, then the checksum of the header followed by n more bytes
 // changes by d * x^(8n), modulo the CRC's polynomial.

@@ -70,11 +70,14 @@ func ParseMarker(batch []byte) (Marker, error) {
 	switch {
 	case s.err != nil:
 		return Marker{}, s.err
-	case len(r.key) < markerKeyBytes || len(r.value) < markerValueBytes || binary.BigEndian.Uint16(r.key[2:]) > controlCommit:
-		return Marker{}, fmt.Errorf("%w: the control record at offset %d is neither a commit nor an abort", ErrInvalidRecord, h.BaseOffset)
+	case len(r.key) < markerKeyBytes || len(r.value) < markerValueBytes ||
+		binary.BigEndian.Uint16(r.key[2:]) > controlCommit:
+		return Marker{}, fmt.Errorf("%w: the control record at offset %d is neither a commit nor an abort",
+			ErrInvalidRecord, h.BaseOffset)
 	}
 	return Marker{
 		ProducerID: h.ProducerID, ProducerEpoch: h.ProducerEpoch,
-		CoordinatorEpoch: int32(binary.BigEndian.Uint32(r.value[2:])), Commit: binary.BigEndian.Uint16(r.key[2:]) == controlCommit,
+		CoordinatorEpoch: int32(binary.BigEndian.Uint32(r.value[2:])),
+		Commit:           binary.BigEndian.Uint16(r.key[2:]) == controlCommit,
 	}, nil
 }

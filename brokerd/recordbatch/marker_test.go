@@ -16,11 +16,14 @@ func TestAMarkerIsKafkasControlBatch(t *testing.T) {
 		var record kmsg.Record
 		var key kmsg.ControlRecordKey
 		var value kmsg.EndTxnMarker
-		if err := errors.Join(batch.ReadFrom(b), record.ReadFrom(batch.Records), key.ReadFrom(record.Key), value.ReadFrom(record.Value)); err != nil {
+		if err := errors.Join(batch.ReadFrom(b), record.ReadFrom(batch.Records),
+			key.ReadFrom(record.Key), value.ReadFrom(record.Value)); err != nil {
 			t.Fatal(err)
 		}
-		if len(b) != 78 || batch.Attributes != 0x30 || batch.FirstSequence != -1 || batch.NumRecords != 1 || batch.ProducerID != 7 || batch.ProducerEpoch != 2 ||
-			batch.MaxTimestamp != 1234 || key.Version != 0 || int(key.Type) != typ || value.Version != 0 || value.CoordinatorEpoch != 9 {
+		if len(b) != 78 || batch.Attributes != 0x30 || batch.FirstSequence != -1 ||
+			batch.NumRecords != 1 || batch.ProducerID != 7 || batch.ProducerEpoch != 2 ||
+			batch.MaxTimestamp != 1234 || key.Version != 0 || int(key.Type) != typ ||
+			value.Version != 0 || value.CoordinatorEpoch != 9 {
 			t.Errorf("%d bytes: %+v, %+v, %+v", len(b), batch, key, value)
 		}
 		if _, err := Validate(b, Limits{FromCoordinator: true}); !errors.Is(err, ErrInvalidRecord) {
@@ -31,7 +34,8 @@ func TestAMarkerIsKafkasControlBatch(t *testing.T) {
 
 func TestOnlyACoordinatorOmitsTheSequence(t *testing.T) {
 	for _, attributes := range []int16{0, AttrTransactional} {
-		b, err := Build([]Record{{}}, BuildOptions{Producer: &Producer{ID: 7, BaseSequence: NoSequence}, Attributes: attributes})
+		b, err := Build([]Record{{}},
+			BuildOptions{Producer: &Producer{ID: 7, BaseSequence: NoSequence}, Attributes: attributes})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -60,7 +64,8 @@ func FuzzParseMarker(f *testing.F) {
 			return
 		}
 		marked, err := Filter(m.Batch(1234), MarkerBytes, 1<<40, func(Record) bool { return true })
-		if again, parseErr := ParseMarker(marked); errors.Join(err, parseErr) != nil || again != m || decode(marked).Attributes&AttrDeleteHorizon == 0 {
+		again, parseErr := ParseMarker(marked)
+		if errors.Join(err, parseErr) != nil || again != m || decode(marked).Attributes&AttrDeleteHorizon == 0 {
 			t.Fatalf("%+v became %+v: %v, %v", m, again, err, parseErr)
 		}
 	})

@@ -38,7 +38,8 @@ func encoded(t testing.TB, e encoder, plain []byte) []byte {
 // batchWith returns a batch with a correct header and checksum around any body.
 func batchWith(codec Codec, count int32, body []byte) []byte {
 	h := Header{
-		Length: int32(HeaderBytes - prefixBytes + len(body)), Magic: magicV2, Attributes: int16(codec), LastOffsetDelta: count - 1,
+		Length: int32(HeaderBytes - prefixBytes + len(body)),
+		Magic:  magicV2, Attributes: int16(codec), LastOffsetDelta: count - 1,
 		BaseTimestamp: now, MaxTimestamp: now, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1, RecordCount: count,
 	}
 	return sealed(append(h.append(nil), body...))
@@ -116,7 +117,8 @@ func framings(t testing.TB) map[string]framing {
 // Java, librdkafka or franz-go cannot read each of the refused framings.
 func TestOnlyFramingsThatAllConsumersReadAreAccepted(t *testing.T) {
 	for name, f := range framings(t) {
-		if _, err := accept(batchWith(f.codec, 3, f.body), nil); f.readable && err != nil || !f.readable && !errors.Is(err, ErrInvalidRecord) {
+		_, err := accept(batchWith(f.codec, 3, f.body), nil)
+		if f.readable && err != nil || !f.readable && !errors.Is(err, ErrInvalidRecord) {
 			t.Errorf("%s: got %v, but readable is %t", name, err, f.readable)
 		}
 	}
@@ -169,15 +171,18 @@ var franzDecompressor = kgo.DefaultDecompressor()
 // readWithFranz returns an error unless franz-go reads exactly the given records from a batch at offset 100.
 func readWithFranz(b []byte, want []Record) error {
 	SetPosition(b, 100, 0)
-	got, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: 100}, &kmsg.FetchResponseTopicPartition{RecordBatches: b}, franzDecompressor, nil)
+	got, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: 100},
+		&kmsg.FetchResponseTopicPartition{RecordBatches: b}, franzDecompressor, nil)
 	if got.Err != nil || len(got.Records) != len(want) || next != decode(b).NextOffset() {
-		return errors.Join(fmt.Errorf("franz-go read %d of %d records, and continues at %d", len(got.Records), len(want), next), got.Err)
+		return errors.Join(fmt.Errorf("franz-go read %d of %d records, and continues at %d",
+			len(got.Records), len(want), next), got.Err)
 	}
 	same := func(a kgo.RecordHeader, b RecordHeader) bool {
 		return a.Key == string(b.Key) && bytes.Equal(a.Value, b.Value)
 	}
 	for i, r := range got.Records {
-		if w := want[i]; r.Offset != int64(100+i) || !bytes.Equal(r.Key, w.Key) || !bytes.Equal(r.Value, w.Value) || !slices.EqualFunc(r.Headers, w.Headers, same) {
+		if w := want[i]; r.Offset != int64(100+i) || !bytes.Equal(r.Key, w.Key) ||
+			!bytes.Equal(r.Value, w.Value) || !slices.EqualFunc(r.Headers, w.Headers, same) {
 			return fmt.Errorf("franz-go read %+v as record %d, want %+v", r, i, w)
 		}
 	}
@@ -190,8 +195,9 @@ func TestReadWithFranzFindsSkippedOffsets(t *testing.T) {
 	}
 }
 
-// FuzzProduce checks that franz-go reads every accepted batch whole and at the right offsets, with each compression.type.
-// If pack is set, the body is compressed first, so that changed records pass the checksum of the codec.
+// FuzzProduce checks that franz-go reads every accepted batch whole and at the right offsets, with each
+// compression.type. If pack is set, the body is compressed first, so that changed records pass the checksum of the
+// codec.
 func FuzzProduce(f *testing.F) {
 	all := framings(f)
 	for i, name := range slices.Sorted(maps.Keys(all)) {

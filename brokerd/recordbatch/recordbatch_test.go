@@ -100,7 +100,8 @@ func TestRecordsSurviveEachCodec(t *testing.T) {
 // TestAgreesWithKmsg checks the layout against another implementation.
 func TestAgreesWithKmsg(t *testing.T) {
 	want := someRecords(3, 5)
-	b := mustBuild(t, want, BuildOptions{BaseOffset: 100, LeaderEpoch: 7, Producer: &Producer{ID: 9, Epoch: 2, BaseSequence: 11}})
+	b := mustBuild(t, want,
+		BuildOptions{BaseOffset: 100, LeaderEpoch: 7, Producer: &Producer{ID: 9, Epoch: 2, BaseSequence: 11}})
 	var batch kmsg.RecordBatch
 	if err := batch.ReadFrom(b); err != nil {
 		t.Fatal(err)
@@ -151,7 +152,10 @@ func TestValidateRefuses(t *testing.T) {
 		{"a negative count", func(b []byte) []byte { be.PutUint32(b[57:], 1<<31); return sealed(b) }, ErrInvalidRecord},
 		{"a delta that is not count-1", func(b []byte) []byte { be.PutUint32(b[23:], 7); return sealed(b) }, ErrInvalidRecord},
 		{"the largest base offset", func(b []byte) []byte { be.PutUint64(b, 1<<63-1); return b }, ErrInvalidRecord},
-		{"transactional without a producer", func(b []byte) []byte { b[22] |= byte(AttrTransactional); return sealed(b) }, ErrInvalidRecord},
+		{"transactional without a producer", func(b []byte) []byte {
+			b[22] |= byte(AttrTransactional)
+			return sealed(b)
+		}, ErrInvalidRecord},
 		{"a producer without sequence", func(b []byte) []byte { be.PutUint64(b[43:], 5); return sealed(b) }, ErrInvalidRecord},
 		{"producer id -2", func(b []byte) []byte { be.PutUint64(b[43:], 1<<64-2); return sealed(b) }, ErrInvalidRecord},
 		{"a batch too large", func(b []byte) []byte { return mustBuild(t, someRecords(9, 500), BuildOptions{}) }, ErrTooLarge},
@@ -307,7 +311,8 @@ func FuzzIterate(f *testing.F) {
 	for codec := CodecNone; codec <= CodecZstd; codec++ {
 		f.Add(uint8(codec), int32(3), mustBuild(f, someRecords(3, 20), BuildOptions{Codec: codec})[HeaderBytes:])
 	}
-	f.Add(uint8(CodecSnappy), int32(3), mustBuild(f, someRecords(3, 20), BuildOptions{Codec: CodecSnappy, Xerial: true})[HeaderBytes:])
+	f.Add(uint8(CodecSnappy), int32(3),
+		mustBuild(f, someRecords(3, 20), BuildOptions{Codec: CodecSnappy, Xerial: true})[HeaderBytes:])
 	f.Fuzz(func(t *testing.T, codec uint8, count int32, body []byte) {
 		const small = 1 << 16
 		h := Header{Length: int32(HeaderBytes - prefixBytes + len(body)), Magic: magicV2,
@@ -333,7 +338,8 @@ func FuzzIterate(f *testing.F) {
 		}
 		again := collect(t, mustBuild(t, records, BuildOptions{}))
 		for i, r := range again {
-			if r.Offset != records[i].Offset || !bytes.Equal(r.Key, records[i].Key) || !bytes.Equal(r.Value, records[i].Value) || len(r.Headers) != len(records[i].Headers) {
+			if r.Offset != records[i].Offset || !bytes.Equal(r.Key, records[i].Key) ||
+				!bytes.Equal(r.Value, records[i].Value) || len(r.Headers) != len(records[i].Headers) {
 				t.Fatalf("record %d: %+v became %+v", i, records[i], r)
 			}
 		}
@@ -399,7 +405,8 @@ func TestFilterKeepsTheSelectedRecords(t *testing.T) {
 		changed := h
 		changed.Length, changed.CRC, changed.MaxTimestamp, changed.RecordCount = before.Length, before.CRC, before.MaxTimestamp, before.RecordCount
 		changed.Attributes, changed.BaseTimestamp = before.Attributes, before.BaseTimestamp
-		if changed != before || h.MaxTimestamp != newest || h.Attributes != before.Attributes|AttrDeleteHorizon || h.BaseTimestamp != 1_800_000_000_000 {
+		if changed != before || h.MaxTimestamp != newest ||
+			h.Attributes != before.Attributes|AttrDeleteHorizon || h.BaseTimestamp != 1_800_000_000_000 {
 			t.Fatalf("header %+v, was %+v", h, before)
 		}
 		if o.Xerial != bytes.HasPrefix(got[HeaderBytes:], xerialMagic) {

@@ -82,7 +82,8 @@ func TestTimesOutOfRangeAreRefused(t *testing.T) {
 			for _, r := range Refused(err) {
 				indexes = append(indexes, r.Index)
 			}
-			if got := fmt.Sprint(indexes); got != row.bad || (err != nil) != (row.bad != "[]") || err != nil && !errors.Is(err, ErrInvalidTimestamp) {
+			got := fmt.Sprint(indexes)
+			if got != row.bad || (err != nil) != (row.bad != "[]") || err != nil && !errors.Is(err, ErrInvalidTimestamp) {
 				t.Errorf("%v: refused %s, want %s: %v", row.times, got, row.bad, err)
 			}
 			ignored := asOf()
@@ -132,7 +133,8 @@ func TestRefusedRecordsAreBounded(t *testing.T) {
 	}
 	_, err = CheckRecords(b, h, anyTime(true))
 	var refused *RecordsError
-	if !errors.As(err, &refused) || refused.Count != 5000 || len(refused.Records) != refusedNamedMax || !errors.Is(err, ErrInvalidRecord) {
+	if !errors.As(err, &refused) || refused.Count != 5000 ||
+		len(refused.Records) != refusedNamedMax || !errors.Is(err, ErrInvalidRecord) {
 		t.Errorf("%+v", err)
 	}
 }

@@ -45,13 +45,15 @@ func (h Header) checkFields(noSequenceAllowed bool) error {
 	case h.RecordCount <= 0:
 		return fmt.Errorf("%w: record count %d must be positive", ErrInvalidRecord, h.RecordCount)
 	case int64(h.LastOffsetDelta) != int64(h.RecordCount)-1:
-		return fmt.Errorf("%w: last offset delta %d does not match record count %d", ErrInvalidRecord, h.LastOffsetDelta, h.RecordCount)
+		return fmt.Errorf("%w: last offset delta %d does not match record count %d",
+			ErrInvalidRecord, h.LastOffsetDelta, h.RecordCount)
 	case h.BaseOffset < 0 || h.BaseOffset > math.MaxInt64-int64(h.RecordCount):
 		return fmt.Errorf("%w: base offset %d", ErrInvalidRecord, h.BaseOffset)
 	case h.IsTransactional() && h.ProducerID < 0:
 		return fmt.Errorf("%w: transactional batch has no producer id", ErrInvalidRecord)
 	case h.ProducerID >= 0 && (h.ProducerEpoch < 0 || h.BaseSequence < 0 && !noSequenceAllowed):
-		return fmt.Errorf("%w: producer %d has a negative epoch %d or sequence %d", ErrInvalidRecord, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
+		return fmt.Errorf("%w: producer %d has a negative epoch %d or sequence %d",
+			ErrInvalidRecord, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	case h.ProducerID < -1:
 		return fmt.Errorf("%w: producer id %d", ErrInvalidRecord, h.ProducerID)
 	}
@@ -93,8 +95,8 @@ func (r Rules) span() (earliest, latest int64) {
 	return r.NowMs - r.MaxBeforeMs, latest
 }
 
-// CheckRecords decodes every record of a batch that Validate has accepted, so that no consumer stops at the batch or skips
-// offsets. If individual records are rejected, the error is a *RecordsError.
+// CheckRecords decodes every record of a batch that Validate has accepted, so that no consumer stops at the batch or
+// skips offsets. If individual records are rejected, the error is a *RecordsError.
 //
 // It returns the batch to store: b, or a copy with the codec of the rules. It corrects the max timestamp in that batch.
 // Retention and lookups by time use it, and some clients leave it unset (sarama before 1.44).

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// smallPlainBytes and mediumPlainBytes are the decompressed sizes up to which a batch stays in the small and the medium lane.
+	// smallPlainBytes and mediumPlainBytes are the decompressed sizes up to which a batch stays in the small and the
+	// medium lane.
 	smallPlainBytes, mediumPlainBytes = 2 << 20, 16 << 20
 	// plainBytesMax caps the maxBytes argument.
 	plainBytesMax = 1 << 30
@@ -21,7 +22,8 @@ const (
 	smallSlotsMax = 16
 )
 
-// workspace is the memory for decompressing and compressing one batch. It is reused, so a check allocates almost nothing.
+// workspace is the memory for decompressing and compressing one batch.
+// It is reused, so a check allocates almost nothing.
 type workspace struct {
 	plain []byte
 	gzip  gzip.Reader
@@ -36,7 +38,8 @@ type workspace struct {
 type slot struct {
 	idle weak.Pointer[workspace]
 	kept *workspace
-	// zstd exists from the start, because it has a channel, which must not belong to the synctest bubble of its first user.
+	// zstd exists from the start, because it has a channel, which must not belong to the synctest bubble of its first
+	// user.
 	zstd *zstd.Decoder
 }
 
@@ -78,8 +81,9 @@ func (l lane) run(use func(*workspace) error) error {
 
 // withPlain passes the uncompressed records to use, which must not keep them, block or decompress another batch.
 //
-// A request of 4 KiB can expand to maxBytes, so the request budget does not bound this memory (I20). The lanes do. A batch
-// that outgrows its lane leaves it, and starts again in the next one. So it never delays smaller batches for long.
+// A request of 4 KiB can expand to maxBytes, so the request budget does not bound this memory (I20). The lanes do. A
+// batch that outgrows its lane leaves it, and starts again in the next one.
+// So it never delays smaller batches for long.
 func withPlain(codec Codec, body []byte, maxBytes int, use func(w *workspace, plain []byte) error) error {
 	maxBytes = min(max(maxBytes, 0), plainBytesMax)
 	current, next := smallLanes[min(max(maxBytes/smallSlotBytes, 1), len(smallLanes))-1], mediumLane

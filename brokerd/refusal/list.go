@@ -1,7 +1,8 @@
 // Package refusal lists what a broker has recently refused or failed to do, by reason.
 //
-// Every warning and error of the broker's log feeds the list, and so does every error code in a response. A new limit or
-// background task is therefore visible in `skiff doctor` without further code. rules.go has the exceptions and the advice.
+// Every warning and error of the broker's log feeds the list, and so does every error code in a response. A new limit
+// or background task is therefore visible in `skiff doctor` without further code.
+// rules.go has the exceptions and the advice.
 package refusal
 
 import (
@@ -100,7 +101,8 @@ func (l *List) Add(event Event) {
 	}
 }
 
-// count counts an event. It returns the key of its entry, whether it is the next example, and whether it follows a pause.
+// count counts an event.
+// It returns the key of its entry, whether it is the next example, and whether it follows a pause.
 func (l *List) count(k key, r rule, now time.Time) (_ key, sample, began bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -135,12 +137,14 @@ func (l *List) Report(states ...Event) (list []*quorumv1.Refusal) {
 	for _, s := range states {
 		l.count(key{s.Reason, s.Kind}, rule{level: state}, now)
 		x := format(s.Fields)
-		list = append(list, &quorumv1.Refusal{Reason: key{s.Reason, s.Kind}.String(), Severe: true, Ongoing: true, Example: x.text, Fix: x.fix})
+		list = append(list,
+			&quorumv1.Refusal{Reason: key{s.Reason, s.Kind}.String(), Severe: true, Ongoing: true, Example: x.text, Fix: x.fix})
 	}
 	for k, e := range l.snapshot() {
 		if listed, ongoing := e.at(now); listed {
 			list = append(list, &quorumv1.Refusal{
-				Reason: k.String(), Severe: e.level == problem, Ongoing: ongoing, BlocksConnections: e.blocksConnections, Count: e.count,
+				Reason: k.String(), Severe: e.level == problem, Ongoing: ongoing,
+				BlocksConnections: e.blocksConnections, Count: e.count,
 				FirstAgeMs: now.Sub(e.first).Milliseconds(), LastAgeMs: now.Sub(e.last).Milliseconds(),
 				Example: e.example.text, Fix: cmp.Or(e.example.fix, e.fix), Command: strings.Fields(e.command),
 				Topic: e.example.topic, Partition: e.example.partition, Group: e.example.group,
@@ -151,7 +155,8 @@ func (l *List) Report(states ...Event) (list []*quorumv1.Refusal) {
 		return slices.Index([]bool{r.GetSevere() && r.GetOngoing(), r.GetOngoing() && r.GetBlocksConnections(), r.GetSevere(), true}, true)
 	}
 	slices.SortFunc(list, func(a, b *quorumv1.Refusal) int {
-		return cmp.Or(rank(a)-rank(b), cmp.Compare(a.GetLastAgeMs(), b.GetLastAgeMs()), cmp.Compare(a.GetReason(), b.GetReason()))
+		return cmp.Or(rank(a)-rank(b), cmp.Compare(a.GetLastAgeMs(), b.GetLastAgeMs()),
+			cmp.Compare(a.GetReason(), b.GetReason()))
 	})
 	return list
 }

@@ -23,7 +23,8 @@ func expect(t *testing.T, l Logger, want string) {
 	t.Helper()
 	var got []string
 	for _, r := range l.List.Report() {
-		got = append(got, fmt.Sprint(r.GetReason(), "*", r.GetCount(), map[bool]string{true: "!"}[r.GetSevere() && r.GetOngoing()]))
+		got = append(got,
+			fmt.Sprint(r.GetReason(), "*", r.GetCount(), map[bool]string{true: "!"}[r.GetSevere() && r.GetOngoing()]))
 	}
 	if strings.Join(got, ", ") != want {
 		t.Errorf("got %q, want %q", got, want)
@@ -104,7 +105,8 @@ func TestEveryRuleHasASource(t *testing.T) {
 	}
 	for _, root := range []string{"..", "../../internal/tlsfiles", "../../quorum/client"} {
 		err := filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
-			if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || path == "../refusal/rules.go" {
+			if err != nil || filepath.Ext(path) != ".go" ||
+				strings.HasSuffix(path, "_test.go") || path == "../refusal/rules.go" {
 				return err
 			}
 			text, err := os.ReadFile(path)
@@ -128,7 +130,8 @@ func TestAReasonHasTheSubjectOfItsExample(t *testing.T) {
 	l := Watch(hclog.NewNullLogger())
 	l.Warn("refused", "topic", "orders", "partition", 3, "group", "my group", "fix", "retry")
 	r := l.List.Report()[0]
-	if r.GetPartition() != "orders-3" || r.GetGroup() != "my group" || r.GetFix() != "retry" || r.GetExample() != `topic=orders partition=3 group="my group"` {
+	if r.GetPartition() != "orders-3" || r.GetGroup() != "my group" ||
+		r.GetFix() != "retry" || r.GetExample() != `topic=orders partition=3 group="my group"` {
 		t.Error(r)
 	}
 }

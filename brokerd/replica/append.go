@@ -16,8 +16,8 @@ import (
 	"github.com/skiffmq/skiff/internal/invariants"
 )
 
-// Append appends one record batch to a partition that this broker leads. It may write the offset and the leader epoch into
-// records, so the caller must not use the slice concurrently. It returns errors of this package, partlog and
+// Append appends one record batch to a partition that this broker leads. It may write the offset and the leader epoch
+// into records, so the caller must not use the slice concurrently. It returns errors of this package, partlog and
 // recordbatch.
 //
 // Append waits neither for the disk nor for followers. Pass the result to AwaitFlushed for acks=1, and to
@@ -44,7 +44,8 @@ func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (A
 }
 
 // roleWait waits until a replica leads. A producer can get the old leader's hint (KIP-951) before the new leader has
-// applied the same change. An error would then name the old leader again, and the client would back off for 100 to 250 ms.
+// applied the same change.
+// An error would then name the old leader again, and the client would back off for 100 to 250 ms.
 //
 // The old leader does not wait, because its hint is what the producer needs.
 type roleWait struct{ id fsm.PartitionID }
@@ -70,7 +71,8 @@ func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
 		return Appended{}, err
 	}
 	h, stored, err := p.validate(records, ac)
-	if grown := min(int64(len(stored)-len(records)), growthMax(p.plainBytesMax)); err == nil && grown > 0 && p.growth != nil {
+	grown := min(int64(len(stored)-len(records)), growthMax(p.plainBytesMax))
+	if err == nil && grown > 0 && p.growth != nil {
 		if !p.growth.TryAcquire(grown) {
 			// Wait without the converted batch. An error would let the producer's next batch overtake this one.
 			_ = p.growth.Acquire(context.Background(), grown) // only a context can make it fail
@@ -115,7 +117,8 @@ func (p *Partition) checkAppend(o AppendOptions, v view) error {
 		return fmt.Errorf("append to %s: this broker has offered the leadership: %w", p.name(), ErrNotLeaderOrFollower)
 	}
 	if o.Acks == AcksAll && p.leader.underMinISR(v) {
-		return fmt.Errorf("append to %s: ISR is %v, %d replicas are required: %w", p.name(), p.leader.isr.committed, p.leader.effectiveMinISR(v), ErrNotEnoughReplicas)
+		return fmt.Errorf("append to %s: ISR is %v, %d replicas are required: %w",
+			p.name(), p.leader.isr.committed, p.leader.effectiveMinISR(v), ErrNotEnoughReplicas)
 	}
 	return nil
 }

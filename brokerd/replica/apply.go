@@ -99,8 +99,8 @@ func (m *Manager) registration(c fsm.LocalPartition, img *fsm.Image) registratio
 	return registration{Partition: *c.New, settings: m.images.settingsOf(img, c.Name), self: m.cfg.NodeID}
 }
 
-// partitionLinesMax is the number of partitions of one delta or request that get a log line each. Thousands of lines would
-// slow down a failover, and bury its cause.
+// partitionLinesMax is the number of partitions of one delta or request that get a log line each. Thousands of lines
+// would slow down a failover, and bury its cause.
 const partitionLinesMax = 100
 
 func (m *Manager) leadAll(list []fsm.LocalPartition, img *fsm.Image) {
@@ -135,7 +135,8 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image, level hclog.Level) 
 	}
 	m.strays.noteLoss(p, c, img)
 	if c.NewLeaderEpoch {
-		m.logger.Log(level, "became leader", "partition", p.name(), "leader_epoch", c.New.LeaderEpoch, "isr", c.New.ISR, "metadata_offset", img.AppliedOffset())
+		m.logger.Log(level, "became leader", "partition", p.name(),
+			"leader_epoch", c.New.LeaderEpoch, "isr", c.New.ISR, "metadata_offset", img.AppliedOffset())
 	}
 }
 
@@ -167,7 +168,8 @@ func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
 	if c.New.Leader != noLeader {
 		m.fetchers.assign(p, c.New.Leader, c.New.LeaderEpoch)
 	}
-	m.logger.Debug("became follower", "partition", p.name(), "leader", c.New.Leader, "leader_epoch", c.New.LeaderEpoch, "metadata_offset", img.AppliedOffset())
+	m.logger.Debug("became follower", "partition", p.name(), "leader", c.New.Leader,
+		"leader_epoch", c.New.LeaderEpoch, "metadata_offset", img.AppliedOffset())
 }
 
 // logRoleError logs a failed role change, unless the replica's directory is already known to be offline.
@@ -177,19 +179,19 @@ func (p *Partition) logRoleError(what string, err error) {
 	}
 }
 
-// applyConfigs reloads changed topic configs. It does not run retention, because tools change configs in several steps. For
-// example, one call removes retention.ms=-1, and the next sets a year.
+// applyConfigs reloads changed topic configs. It does not run retention, because tools change configs in several steps.
+// For example, one call removes retention.ms=-1, and the next sets a year.
 func (m *Manager) applyConfigs(d *fsm.Delta, img *fsm.Image) {
 	for _, p := range m.partitions.reconfigured(d, img, m.cfg.NodeID) {
 		p.configure(m.images.settingsOf(img, p.topic))
 	}
 }
 
-// applyBrokers rechecks the high watermarks if brokers changed, because a leader stops waiting for a fenced follower outside
-// the ISR.
+// applyBrokers rechecks the high watermarks if brokers changed, because a leader stops waiting for a fenced follower
+// outside the ISR.
 //
-// If a broker cannot write, this one tests its own disks. They may have the same fault, and the followers of a hung leader
-// get no record that would show it.
+// If a broker cannot write, this one tests its own disks. They may have the same fault, and the followers of a hung
+// leader get no record that would show it.
 func (m *Manager) applyBrokers(d *fsm.Delta) {
 	if len(d.Brokers) == 0 {
 		return

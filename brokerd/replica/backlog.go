@@ -7,15 +7,17 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Backlog returns the high watermark of a partition that this broker leads. For each offset it also returns the timestamp
-// of the next record that a consumer would get; see [partlog.Log.NextTimestamp]. If there is no such record, the timestamp
-// is math.MaxInt64. It is -1 if the record has none or cannot be read, so one damaged batch does not hide all lag.
+// Backlog returns the high watermark of a partition that this broker leads. For each offset it also returns the
+// timestamp of the next record that a consumer would get; see [partlog.Log.NextTimestamp]. If there is no such record,
+// the timestamp is math.MaxInt64.
+// It is -1 if the record has none or cannot be read, so one damaged batch does not hide all lag.
 func (m *Manager) Backlog(id fsm.PartitionID, leaderEpoch int32, offsets []int64) (high int64, timestamps []int64, err error) {
 	p, err := m.contacts.requested(id)
 	if err != nil {
 		return 0, nil, err
 	}
-	if high, err = p.checkListOffset(ListOffsetQuery{CurrentLeaderEpoch: leaderEpoch, Timestamp: TimestampLatest}); err != nil {
+	high, err = p.checkListOffset(ListOffsetQuery{CurrentLeaderEpoch: leaderEpoch, Timestamp: TimestampLatest})
+	if err != nil {
 		return 0, nil, err
 	}
 	timestamps = make([]int64, len(offsets))

@@ -23,7 +23,8 @@ func TestALogWithoutFilesWaitsForSpaceAndDescriptors(t *testing.T) {
 		}
 		s.disk.err = errno
 		s.disk.breakBelow(filepath.Join(s.dir, stray.PartitionsDir))
-		if _, err := s.Append(id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, want) || p.offline() {
+		if _, err := s.Append(id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, want) ||
+			p.offline() {
 			t.Fatalf("the first append with %v: %v; directory offline: %t", errno, err, p.offline())
 		}
 		if err := p.restartAt(5); !errors.Is(err, errno) || errors.Is(err, ErrStorage) {
@@ -39,14 +40,16 @@ func TestALogWithoutFilesWaitsForSpaceAndDescriptors(t *testing.T) {
 func TestALogWithoutFilesBecomesAStray(t *testing.T) {
 	s := newTestManager(t)
 	id := s.create(1)
-	if files, err := os.ReadDir(filepath.Join(s.dir, stray.PartitionsDir, stray.PartitionName(id))); err != nil || len(files) > 0 {
+	if files, err := os.ReadDir(filepath.Join(s.dir, stray.PartitionsDir, stray.PartitionName(id))); err != nil ||
+		len(files) > 0 {
 		t.Fatalf("a new log has the files %v: %v", files, err)
 	}
 	s.registerBroker2()
 	other := &metadatav1.BrokerIDs{Ids: []int32{2}}
 	s.change(id, &metadatav1.PartitionChange{Replicas: other, Isr: other, Leader: new(int32(2))})
 	list, err := s.Inventory(nil)
-	if err != nil || len(list) != 1 || list[0].GetStray().GetTopicName() == "" || list[0].GetGreatestLeaderEpoch() != 0 || list[0].GetUnreadable() {
+	if err != nil || len(list) != 1 || list[0].GetStray().GetTopicName() == "" ||
+		list[0].GetGreatestLeaderEpoch() != 0 || list[0].GetUnreadable() {
 		t.Fatalf("the inventory is %v: %v", list, err)
 	}
 }

@@ -29,7 +29,8 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // checkpoint writes the high watermarks to each online directory. As in Kafka, a write error takes the directory
-// offline. Without space or a file descriptor, the old file stays. It also stays until the first Apply has opened all logs.
+// offline. Without space or a file descriptor, the old file stays.
+// It also stays until the first Apply has opened all logs.
 func (u *upkeep) checkpoint() error {
 	if u.images.applied.Load() == nil {
 		return nil
@@ -75,8 +76,8 @@ func (d *directory) checkpoint(held []*Partition) error {
 	return nil
 }
 
-// appendHighWatermarks appends a whole file to an empty buffer. It allocates nothing for a line, because a broker encodes
-// all of them every few seconds.
+// appendHighWatermarks appends a whole file to an empty buffer. It allocates nothing for a line, because a broker
+// encodes all of them every few seconds.
 func appendHighWatermarks(b []byte, highs iter.Seq2[fsm.PartitionID, int64]) []byte {
 	b = append(b, highWatermarksMagic+"\n"...)
 	for id, high := range highs {

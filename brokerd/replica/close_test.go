@@ -74,7 +74,8 @@ func TestLogsAreClosedTogether(t *testing.T) {
 		}
 		for i := range held {
 			dir := filepath.Join(root, fmt.Sprint(i))
-			if s, err := partlog.Inspect(vfs.OSFS{}, dir); err != nil || s.Clean == (dir == bad) || s.EndOffset != 3 && dir != bad {
+			s, err := partlog.Inspect(vfs.OSFS{}, dir)
+			if err != nil || s.Clean == (dir == bad) || s.EndOffset != 3 && dir != bad {
 				t.Errorf("%s: %+v, %v", dir, s, err)
 			}
 		}

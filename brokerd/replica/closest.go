@@ -61,7 +61,8 @@ func (p *Partition) maybeRedirect(f FetchPartition, caller reader, res *FetchRes
 // beginFollowerRead is beginRead for a consumer on a follower. mu must be held, and this broker must be a follower.
 //
 // The read stops at the lower of the leader's and the local offsets (I32). The local high watermark can be above the
-// leader's after an election. The local last stable offset ensures that the log has the markers of all records below it.
+// leader's after an election.
+// The local last stable offset ensures that the log has the markers of all records below it.
 func (p *Partition) beginFollowerRead(f FetchPartition, caller reader, res *FetchResult) (upTo int64, err error) {
 	if err := p.checkReplica(f.CurrentLeaderEpoch); err != nil {
 		return 0, err
@@ -109,8 +110,8 @@ func (p *Partition) confirm(c confirmation) {
 	}
 }
 
-// refusedByLeader stops serving consumers after the leader returned an error to a fetch in leaderEpoch. For example, the
-// leader is in a later epoch, and this broker receives no metadata.
+// refusedByLeader stops serving consumers after the leader returned an error to a fetch in leaderEpoch. For example,
+// the leader is in a later epoch, and this broker receives no metadata.
 func (p *Partition) refusedByLeader(leaderEpoch int32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -23,7 +23,10 @@ func (b *testReplica) consume(f FetchPartition, committed bool) FetchResult {
 }
 
 func (b *testReplica) consumeInto(f FetchPartition, committed bool, buffer func(least, most int) []byte) FetchResult {
-	caller := reader{replicaID: ConsumerReplicaID, committed: committed, anyReplica: true, silenceMax: testSilenceMax, near: func(id int32) bool { return id == 2 }}
+	caller := reader{
+		replicaID: ConsumerReplicaID, committed: committed, anyReplica: true,
+		silenceMax: testSilenceMax, near: func(id int32) bool { return id == 2 },
+	}
 	res, _ := b.read(f, caller, readLimit{bytes: 1 << 20, atLeastOne: true, buffer: buffer})
 	return res
 }
@@ -96,7 +99,8 @@ func TestAFollowerLeavesEveryDoubtToTheLeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b, f := newServingFollower(t), from(1)
 			doubt(b, &f)
-			if res := b.consume(f, false); !errors.Is(res.Err, ErrNotLeaderOrFollower) || res.Diverging != nil || len(res.Records) > 0 {
+			res := b.consume(f, false)
+			if !errors.Is(res.Err, ErrNotLeaderOrFollower) || res.Diverging != nil || len(res.Records) > 0 {
 				t.Errorf("got %s, want ErrNotLeaderOrFollower", summary(res))
 			}
 		})

@@ -88,8 +88,8 @@ func (c *committer) commit(round []*Partition) {
 
 // flush gives each log of a round its own fsync.
 //
-// It first starts the writes of all logs, and then syncs them. The file system can then record all their new sizes at once.
-// For 1,000 small appends on XFS, that halves the time.
+// It first starts the writes of all logs, and then syncs them. The file system can then record all their new sizes at
+// once. For 1,000 small appends on XFS, that halves the time.
 func (c *committer) flush(round []*Partition) {
 	begun := time.Now()
 	if len(round) > 1 {
@@ -135,8 +135,8 @@ func (c *committer) stop() {
 	c.own.stop()
 }
 
-// rounds passes queued partitions to do, one round at a time. The appends that arrive during a round share the next one, so a
-// slower disk gets larger writes.
+// rounds passes queued partitions to do, one round at a time. The appends that arrive during a round share the next
+// one, so a slower disk gets larger writes.
 type rounds struct {
 	do      func(round []*Partition)
 	running sync.WaitGroup

@@ -196,8 +196,8 @@ func (p *Partition) cleanPolicy(img *fsm.Image) (*topicconfig.Settings, partlog.
 	}, true
 }
 
-// cleanFailed handles a compaction error. A log with a corrupt or oversized batch is marked uncleanable, because a retry
-// would fail in the same way. Other errors, such as a full disk, are retried at the next interval.
+// cleanFailed handles a compaction error. A log with a corrupt or oversized batch is marked uncleanable, because a
+// retry would fail in the same way. Other errors, such as a full disk, are retried at the next interval.
 func (p *Partition) cleanFailed(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -207,7 +207,8 @@ func (p *Partition) cleanFailed(err error) error {
 	case errors.Is(err, partlog.ErrStorage):
 		err = fmt.Errorf("%w: %w", ErrStorage, err)
 		p.fail(err)
-	case errors.Is(err, partlog.ErrCorruptBatch), errors.Is(err, partlog.ErrBatchTooLarge), errors.Is(err, recordbatch.ErrExpansion):
+	case errors.Is(err, partlog.ErrCorruptBatch),
+		errors.Is(err, partlog.ErrBatchTooLarge), errors.Is(err, recordbatch.ErrExpansion):
 		p.uncleanable = true
 	}
 	return fmt.Errorf("compact %s: %w", p.name(), err)

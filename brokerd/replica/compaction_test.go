@@ -25,7 +25,8 @@ func (s *testManager) compacted(topic byte) *Partition {
 	id := s.create(topic)
 	for key, value := range map[string]string{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"} {
 		s.write(&metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
-			ResourceType: fsm.TopicResource("").Type, ResourceName: string([]byte{'a' + topic}), Key: key, Value: proto.String(value),
+			ResourceType: fsm.TopicResource("").Type, ResourceName: string([]byte{'a' +
+				topic}), Key: key, Value: proto.String(value),
 		}}})
 	}
 	p, err := s.partitions.get(id)
@@ -40,7 +41,9 @@ func (s *testManager) compacted(topic byte) *Partition {
 func (s *testManager) versions(id fsm.PartitionID, n int) {
 	s.t.Helper()
 	for i := range n {
-		b, err := recordbatch.Build([]recordbatch.Record{{Key: []byte("key"), Value: fmt.Append(nil, i), TimestampMs: epochZero.UnixMilli()}}, recordbatch.BuildOptions{})
+		b, err := recordbatch.Build([]recordbatch.Record{
+			{Key: []byte("key"), Value: fmt.Append(nil, i), TimestampMs: epochZero.UnixMilli()},
+		}, recordbatch.BuildOptions{})
 		if err != nil {
 			s.t.Fatal(err)
 		}
@@ -66,10 +69,12 @@ func TestOnlyCompactedTopicsAreCompacted(t *testing.T) {
 	}
 	s.untrusted.Store(false)
 	s.cleaner.cleanDirty(context.Background())
-	if st := s.Stats(); p.log.CleanedOffset() == 0 || p.log.SizeBytes() > 500 || other.log.SizeBytes() != size || st.Cleanings != 1 || st.BytesCleaned < 1000 {
+	if st := s.Stats(); p.log.CleanedOffset() == 0 || p.log.SizeBytes() > 500 ||
+		other.log.SizeBytes() != size || st.Cleanings != 1 || st.BytesCleaned < 1000 {
 		t.Errorf("%d and %d bytes are left, %+v", p.log.SizeBytes(), other.log.SizeBytes(), st)
 	}
-	if _, err := s.Append(p.id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, recordbatch.ErrInvalidRecord) {
+	if _, err := s.Append(p.id, records(t, 0, -1, 1),
+		AppendOptions{LeaderEpoch: -1}); !errors.Is(err, recordbatch.ErrInvalidRecord) {
 		t.Errorf("a record without a key: %v", err)
 	}
 }
@@ -90,7 +95,8 @@ func TestADamagedLogIsNotCompacted(t *testing.T) {
 	size := bad.log.SizeBytes()
 	s.cleaner.cleanDirty(context.Background())
 	s.cleaner.cleanDirty(context.Background())
-	if st := s.Stats(); st.Uncleanable != 1 || st.Failed != 0 || st.Cleanings != 1 || bad.log.SizeBytes() != size || good.log.CleanedOffset() == 0 {
+	if st := s.Stats(); st.Uncleanable != 1 || st.Failed != 0 || st.Cleanings != 1 ||
+		bad.log.SizeBytes() != size || good.log.CleanedOffset() == 0 {
 		t.Errorf("%+v, %d bytes of %d", st, bad.log.SizeBytes(), size)
 	}
 	s.versions(bad.id, 1)
@@ -209,6 +215,7 @@ func TestCompactionObeysTheDecompressionLimit(t *testing.T) {
 	s.versions(p.id, 40)
 	s.cleaner.cleanDirty(t.Context())
 	if p.log.CleanedOffset() != 0 || !p.uncleanable || p.failed != nil {
-		t.Errorf("cleaned offset %d, uncleanable %t, failure %v; want an unchanged log that stays online", p.log.CleanedOffset(), p.uncleanable, p.failed)
+		t.Errorf("cleaned offset %d, uncleanable %t, failure %v; want an unchanged log that stays online",
+			p.log.CleanedOffset(), p.uncleanable, p.failed)
 	}
 }

@@ -1,11 +1,11 @@
 package replica
 
-// A replica that has lost power normally cannot prove that it has all committed records. A durable one can, with the complete
-// mark of its log (docs/internals/design/elections.md#complete-logs). The controller may then elect it without the
-// replicas that never return.
+// A replica that has lost power normally cannot prove that it has all committed records. A durable one can, with the
+// complete mark of its log (docs/internals/design/elections.md#complete-logs). The controller may then elect it without
+// the replicas that never return.
 //
-// The topic's config is no proof, because it may have changed a moment before the power failed. The mark follows these rules
-// (I35):
+// The topic's config is no proof, because it may have changed a moment before the power failed. The mark follows these
+// rules (I35):
 //
 //   - It is created after a flush, while the partition is durable, the broker is unfenced and the replica is in the ISR.
 //   - While it exists, the partition stays durable, whatever its config says.

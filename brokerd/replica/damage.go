@@ -41,8 +41,8 @@ func (p *Partition) forgetTruncatedDamage() error {
 	return p.log.ForgetDamage()
 }
 
-// checkLogStart returns ErrStorage if this leader may have lost its first segments, and another replica may soon take over
-// with them. A client that saw the log start offset would skip those records. mu must be held.
+// checkLogStart returns ErrStorage if this leader may have lost its first segments, and another replica may soon take
+// over with them. A client that saw the log start offset would skip those records. mu must be held.
 func (p *Partition) checkLogStart() error {
 	d := p.damaged()
 	if d == nil || d.Offset == 0 || d.Offset != p.log.StartOffset() || len(p.leader.replicas) == 1 {
@@ -68,8 +68,8 @@ func (p *Partition) readFailed(offset int64, err error) error {
 }
 
 const (
-	// repeatAge is the time after which a second fetch of a region is a retry. Consumers at the end of a log fetch the same
-	// region within milliseconds.
+	// repeatAge is the time after which a second fetch of a region is a retry. Consumers at the end of a log fetch the
+	// same region within milliseconds.
 	repeatAge = time.Second
 	// watchAge is how long a partition waits for the retry of one region.
 	watchAge = 5 * time.Second
@@ -82,7 +82,8 @@ type sentRegion struct {
 }
 
 // watchRegion has a region verified if it is fetched again. The broker does not read what it passes to sendfile, and a
-// consumer can report a wrong checksum only by retrying. The lowest offset is watched, because a stuck consumer falls behind.
+// consumer can report a wrong checksum only by retrying.
+// The lowest offset is watched, because a stuck consumer falls behind.
 func (p *Partition) watchRegion(offset, next int64) {
 	switch last := p.watched.Load(); {
 	case last != nil && offset == last.offset && time.Since(last.at) >= repeatAge:
@@ -93,8 +94,8 @@ func (p *Partition) watchRegion(offset, next int64) {
 	}
 }
 
-// unsavedTailError keeps a log closed and unchanged while the valid batches behind its damage do not fit into stray/. They
-// may be the last good copy. The replica is reported as lost, so that another one leads, and Reopen tries again.
+// unsavedTailError keeps a log closed and unchanged while the valid batches behind its damage do not fit into stray/.
+// They may be the last good copy. The replica is reported as lost, so that another one leads, and Reopen tries again.
 type unsavedTailError struct {
 	tail      stray.Tail
 	cause     error
@@ -110,10 +111,12 @@ func (e *unsavedTailError) Error() string {
 // Unwrap returns ErrNoSpace.
 func (*unsavedTailError) Unwrap() error { return ErrNoSpace }
 
-// checkUnsavedTail repeats a replica's unsavedTailError while it applies, because each recovery would read the log again.
+// checkUnsavedTail repeats a replica's unsavedTailError while it applies, because each recovery would read the log
+// again.
 func (o *opener) checkUnsavedTail(d *directory, id fsm.PartitionID) error {
 	_, err := o.partitions.get(id)
-	if e, ok := errors.AsType[*unsavedTailError](err); ok && (time.Now().Before(e.notBefore) || d.checkFits(e.tail.Bytes) != nil) {
+	e, ok := errors.AsType[*unsavedTailError](err)
+	if ok && (time.Now().Before(e.notBefore) || d.checkFits(e.tail.Bytes) != nil) {
 		return e
 	}
 	return nil
@@ -152,7 +155,8 @@ func (o *opener) markLoss(id fsm.PartitionID, log *partlog.Log) error {
 	// The torn write of an only replica has no other log to rank below.
 	torn := log.Recovered().CutAt != partlog.NoOffset && log.Recovered().LostTo == partlog.NoOffset
 	// A replica that is still electable has not lost power, so a torn write is an unlikely cause.
-	cut := log.Recovered().CutBefore || electable(&part, o.self) && (short || log.Cut() && (len(part.Replicas) > 1 || !torn))
+	cut := log.Recovered().CutBefore ||
+		electable(&part, o.self) && (short || log.Cut() && (len(part.Replicas) > 1 || !torn))
 	if err := log.SetCut(cut); err != nil || !short && !cut {
 		return err
 	}
@@ -167,7 +171,8 @@ func electable(p *fsm.Partition, broker int32) bool {
 // cutPending reports whether the controller may still take a cut log for a whole one.
 func (p *Partition) cutPending() bool { return p.log.Cut() && !p.cutRecorded.Load() }
 
-// checkCut has a cut log reported while it is electable. The mark stays for the inventory until the partition has a leader.
+// checkCut has a cut log reported while it is electable.
+// The mark stays for the inventory until the partition has a leader.
 func (r *repairs) checkCut(p *Partition, part *fsm.Partition) {
 	if p.cutPending() && electable(part, r.controller.self) {
 		r.add(p.id, offsetRange{})
@@ -179,8 +184,8 @@ func (r *repairs) checkCut(p *Partition, part *fsm.Partition) {
 	}
 }
 
-// CutsRecorded reports whether the controller has recorded all logs that recovery has cut. Until then the broker must stay
-// fenced, or such a log could be elected (I24).
+// CutsRecorded reports whether the controller has recorded all logs that recovery has cut. Until then the broker must
+// stay fenced, or such a log could be elected (I24).
 func (m *Manager) CutsRecorded() bool {
 	return !slices.ContainsFunc(m.partitions.all(), func(p *Partition) bool { return p.cutPending() && !p.offline() })
 }

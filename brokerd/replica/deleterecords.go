@@ -129,7 +129,8 @@ func (p *Partition) checkDelete(offset int64) (startMoved, error) {
 		offset = p.leader.high
 	}
 	if offset < 0 || offset > p.leader.high {
-		return startMoved{}, fmt.Errorf("delete records of %s below %d, high watermark is %d: %w", p.name(), offset, p.leader.high, ErrOffsetOutOfRange)
+		return startMoved{}, fmt.Errorf("delete records of %s below %d, high watermark is %d: %w",
+			p.name(), offset, p.leader.high, ErrOffsetOutOfRange)
 	}
 	return startMoved{id: p.id, leaderEpoch: p.leaderEpoch, to: offset}, nil
 }

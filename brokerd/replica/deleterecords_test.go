@@ -18,8 +18,12 @@ func (s *testManager) replicated(topic byte) fsm.PartitionID {
 	s.registerBroker2()
 	id := fsm.UUID{15: topic}
 	s.write(
-		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: string([]byte{'a' + topic}), TopicId: id.Bytes()}}},
-		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{TopicId: id.Bytes(), Replicas: []int32{1, 2, 3}, Isr: []int32{1, 2}, Leader: 1}}},
+		&metadatav1.Record{
+			Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: string([]byte{'a' + topic}), TopicId: id.Bytes()}},
+		},
+		&metadatav1.Record{Kind: &metadatav1.Record_Partition{
+			Partition: &metadatav1.Partition{TopicId: id.Bytes(), Replicas: []int32{1, 2, 3}, Isr: []int32{1, 2}, Leader: 1},
+		}},
 	)
 	return fsm.PartitionID{Topic: id}
 }
@@ -29,7 +33,9 @@ func (s *testManager) fetchAs2(id fsm.PartitionID, start, end int64, wait time.D
 	b, _ := s.img.Broker(2)
 	return s.Fetch(context.Background(), FetchRequest{
 		ReplicaID: 2, ReplicaEpoch: b.Epoch, MaxWait: wait, MinBytes: 1, MaxBytes: 1 << 20,
-		Partitions: []FetchPartition{{ID: id, Offset: end, LogStartOffset: start, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}},
+		Partitions: []FetchPartition{
+			{ID: id, Offset: end, LogStartOffset: start, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20},
+		},
 	})[0]
 }
 
@@ -47,7 +53,8 @@ func TestDeletedRecordsAreGoneOnEveryLiveReplica(t *testing.T) {
 		deleted <- s.DeleteRecords(ctx, []RecordDeletion{{ID: id, Offset: DeleteToHighWatermark}})[0]
 	}()
 	begun := time.Now()
-	if res := s.fetchAs2(id, 0, 3, time.Minute); res.Err != nil || res.LogStartOffset != 3 || time.Since(begun) > 30*time.Second {
+	res := s.fetchAs2(id, 0, 3, time.Minute)
+	if res.Err != nil || res.LogStartOffset != 3 || time.Since(begun) > 30*time.Second {
 		t.Fatalf("the follower got %+v after %s", res, time.Since(begun))
 	}
 	select {
@@ -73,13 +80,20 @@ func TestADeletionThatFollowersDoNotConfirmTimesOut(t *testing.T) {
 	s.fetchAs2(id, 0, 3, 0)
 	late, cancel := context.WithCancel(context.Background())
 	cancel()
-	if got := s.DeleteRecords(late, []RecordDeletion{{ID: id, Offset: 2}})[0]; !errors.Is(got.Err, ErrRequestTimedOut) || got.LowWatermark != -1 {
+	if got := s.DeleteRecords(late, []RecordDeletion{{ID: id, Offset: 2}})[0]; !errors.Is(got.Err, ErrRequestTimedOut) ||
+		got.LowWatermark != -1 {
 		t.Fatalf("broker 2 lives: %+v", got)
 	}
 	b, _ := s.img.Broker(2)
 	s.write(
-		&metadatav1.Record{Kind: &metadatav1.Record_PartitionChange{PartitionChange: &metadatav1.PartitionChange{TopicId: id.Topic.Bytes(), Isr: &metadatav1.BrokerIDs{Ids: []int32{1}}}}},
-		&metadatav1.Record{Kind: &metadatav1.Record_BrokerRegistrationChange{BrokerRegistrationChange: &metadatav1.BrokerRegistrationChange{BrokerId: 2, BrokerEpoch: b.Epoch, Fenced: proto.Bool(true)}}},
+		&metadatav1.Record{Kind: &metadatav1.Record_PartitionChange{
+			PartitionChange: &metadatav1.PartitionChange{TopicId: id.Topic.Bytes(), Isr: &metadatav1.BrokerIDs{Ids: []int32{1}}},
+		}},
+		&metadatav1.Record{
+			Kind: &metadatav1.Record_BrokerRegistrationChange{BrokerRegistrationChange: &metadatav1.BrokerRegistrationChange{
+				BrokerId: 2, BrokerEpoch: b.Epoch, Fenced: proto.Bool(true),
+			}},
+		},
 	)
 	if got := s.DeleteRecords(late, []RecordDeletion{{ID: id, Offset: 2}})[0]; got.Err != nil || got.LowWatermark != 2 {
 		t.Fatalf("broker 2 is dead: %+v", got)

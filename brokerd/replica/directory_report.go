@@ -71,8 +71,8 @@ func (m *Manager) DirectoryHealth() []DirectoryHealth {
 	return list
 }
 
-// WriteState reports whether the directory at that position of log.dirs is full, and for how long its oldest write or sync
-// has not returned. Its cost is constant.
+// WriteState reports whether the directory at that position of log.dirs is full, and for how long its oldest write or
+// sync has not returned. Its cost is constant.
 func (m *Manager) WriteState(index int) (full bool, waiting time.Duration) {
 	d := m.dirs.all[index]
 	return d.space.full.Load(), d.writes.Longest()
@@ -118,8 +118,8 @@ type Held struct {
 	Lag int64
 }
 
-// LogDirs describes the log directories in the order of log.dirs. It includes the replicas that wanted selects, or all if
-// that is nil.
+// LogDirs describes the log directories in the order of log.dirs. It includes the replicas that wanted selects, or all
+// if that is nil.
 func (m *Manager) LogDirs(wanted func(topic string, partition int32) bool) []LogDir {
 	held := map[*directory][]*Partition{}
 	for _, p := range m.partitions.all() {
@@ -168,9 +168,9 @@ type LogSize struct {
 	Bytes int64
 }
 
-// Usage returns the space of the online directories, and appends the size of each replica in them to sizes. FileSystem is
-// only the device number. ok is false if a log was removed meanwhile, because a disk that was just relieved would still
-// look full.
+// Usage returns the space of the online directories, and appends the size of each replica in them to sizes. FileSystem
+// is only the device number. ok is false if a log was removed meanwhile, because a disk that was just relieved would
+// still look full.
 func (m *Manager) Usage(sizes []LogSize) (dirs []*controllerv1.DirectoryUsage, _ []LogSize, ok bool) {
 	ended := m.strays.removals.ended.Load()
 	for p := range sleep.Spread(m.partitions.all()) {

@@ -287,12 +287,14 @@ func TestAnEmptyLogDoesNotReplaceALostOne(t *testing.T) {
 	old := s.dirs[0]
 	s.dirs[0] = Directory{ID: fsm.UUID{15: 120}, Path: t.TempDir()} // another disk
 	s.restart()
-	if _, err := s.Append(id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrStorage) || !strings.Contains(err.Error(), old.ID.String()) {
+	_, err := s.Append(id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1})
+	if !errors.Is(err, ErrStorage) || !strings.Contains(err.Error(), old.ID.String()) {
 		t.Fatalf("append to a replica whose log is missing: %v", err)
 	}
 	s.registerBroker2()
 	// Once the replica has left the ISR, it may start again with an empty log.
-	s.change(id, &metadatav1.PartitionChange{Replicas: &metadatav1.BrokerIDs{Ids: []int32{1, 2}}, Directories: &metadatav1.DirectoryIDs{Uuids: [][]byte{old.ID.Bytes(), make([]byte, 16)}}})
+	s.change(id,
+		&metadatav1.PartitionChange{Replicas: &metadatav1.BrokerIDs{Ids: []int32{1, 2}}, Directories: &metadatav1.DirectoryIDs{Uuids: [][]byte{old.ID.Bytes(), make([]byte, 16)}}})
 	two := int32(2)
 	s.change(id, &metadatav1.PartitionChange{Leader: &two, Isr: &metadatav1.BrokerIDs{Ids: []int32{2}}})
 	if got := s.where(id); got < 0 {
@@ -424,7 +426,9 @@ func TestTheNewestStrayIsRestored(t *testing.T) {
 	s.registerBroker2()
 	give := func(replicas ...int32) {
 		leader := replicas[0]
-		s.change(id, &metadatav1.PartitionChange{Replicas: &metadatav1.BrokerIDs{Ids: replicas}, Isr: &metadatav1.BrokerIDs{Ids: replicas}, Leader: &leader})
+		s.change(id, &metadatav1.PartitionChange{
+			Replicas: &metadatav1.BrokerIDs{Ids: replicas}, Isr: &metadatav1.BrokerIDs{Ids: replicas}, Leader: &leader,
+		})
 	}
 	give(2)
 	if got := len(s.files(stray.Dir)); got != 1 {

@@ -128,7 +128,8 @@ func (d *directory) updateFull() {
 	}
 	s.changes.Add(1)
 	if full {
-		d.logger.Warn("log directory is full; refusing records until space is freed", "dir", d.Path, "free_bytes", max(free, 0),
+		d.logger.Warn("log directory is full; refusing records until space is freed",
+			"dir", d.Path, "free_bytes", max(free, 0),
 			"reserved_bytes", s.reserve(), "write_rejected", s.rejected.Load())
 		return
 	}
@@ -146,7 +147,8 @@ func (d *directory) freeBytes() (int64, error) {
 
 // spend subtracts an append from the estimate. Like the methods below, it accepts a nil d.
 func (d *directory) spend(bytes int) {
-	if d != nil && d.space.free.Add(-int64(bytes)) < d.space.reserve() && !d.space.full.Load() && d.space.total.Load() > 0 {
+	if d != nil && d.space.free.Add(-int64(bytes)) < d.space.reserve() &&
+		!d.space.full.Load() && d.space.total.Load() > 0 {
 		d.updateFull()
 	}
 }
@@ -202,7 +204,8 @@ func (p *Partition) spaceCondition() condition {
 // checkSpace returns ErrNoSpace if this leader's disk or that of an in-sync follower is full. A full follower outside
 // the ISR does not stop the partition. mu must be held.
 //
-// Nor does one that has stopped fetching. It cannot report new space, and it leaves the ISR only once it lacks a record.
+// Nor does one that has stopped fetching.
+// It cannot report new space, and it leaves the ISR only once it lacks a record.
 func (p *Partition) checkSpace(urgent bool, v view) error {
 	if err := p.dir.checkSpace(urgent); err != nil || urgent {
 		return err

@@ -85,7 +85,8 @@ func TestADamagedLogOpensOnceItsValidBatchesFit(t *testing.T) {
 		setFree(100)
 		content, err := os.ReadFile(segment)
 		content[len(content)/2-1] ^= 1
-		if err := errors.Join(err, s.Close(), os.WriteFile(segment, content, 0o600), os.Remove(filepath.Join(dir, "leader-epochs"))); err != nil {
+		if err := errors.Join(err, s.Close(), os.WriteFile(segment, content, 0o600),
+			os.Remove(filepath.Join(dir, "leader-epochs"))); err != nil {
 			t.Fatal(err)
 		}
 		s.start()
@@ -110,7 +111,8 @@ func TestAppendsCountBetweenMeasurements(t *testing.T) {
 		s.wantNoSpace(id, false, false)
 		s.wantNoSpace(id, false, true)
 		h := s.DirectoryHealth()[0]
-		if want := []TopicSize{{"b", s.open(id).log.SizeBytes()}}; !h.Full || h.ReserveBytes != 8000 || !slices.Equal(h.Largest, want) {
+		want := []TopicSize{{"b", s.open(id).log.SizeBytes()}}
+		if !h.Full || h.ReserveBytes != 8000 || !slices.Equal(h.Largest, want) {
 			t.Errorf("reported as %+v", h)
 		}
 	})
@@ -124,7 +126,8 @@ func TestALeaderRefusesRecordsForAFullFollower(t *testing.T) {
 		fetch := func(c condition) (bytes int) {
 			b, _ := s.img.Broker(2)
 			f := FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, condition: c}
-			return len(s.Fetch(t.Context(), FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MaxBytes: 1 << 20, Partitions: []FetchPartition{f}})[0].Records)
+			return len(s.Fetch(t.Context(),
+				FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MaxBytes: 1 << 20, Partitions: []FetchPartition{f}})[0].Records)
 		}
 		for _, c := range []condition{conditionFull, conditionHealthy, conditionPaused} {
 			if got := fetch(c); (got == 0) != (c == conditionPaused) {
@@ -145,7 +148,8 @@ func TestAFullFollowerThatStopsFetchingDoesNotStopThePartition(t *testing.T) {
 		id := s.replicated(1)
 		b, _ := s.img.Broker(2)
 		f := FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, condition: conditionFull}
-		s.Fetch(t.Context(), FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MaxBytes: 1 << 20, Partitions: []FetchPartition{f}})
+		s.Fetch(t.Context(),
+			FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MaxBytes: 1 << 20, Partitions: []FetchPartition{f}})
 		time.Sleep(s.cfg.LagMax)
 		s.wantNoSpace(id, false, true)
 		time.Sleep(time.Second)

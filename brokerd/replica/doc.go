@@ -1,5 +1,5 @@
-// Package replica implements Kafka's partition replication for one broker. As a leader, it appends records and maintains
-// the ISR and the high watermark. As a follower, it fetches from the leader.
+// Package replica implements Kafka's partition replication for one broker. As a leader, it appends records and
+// maintains the ISR and the high watermark. As a follower, it fetches from the leader.
 //
 // # One replica
 //

@@ -104,7 +104,8 @@ func (d *PartitionDriver) Replicated(a Appended) (decided bool, err error) { ret
 // Read is one pass of Manager.Fetch over this partition. replicaID and epoch identify the follower. It returns a
 // proposal if the follower may join the ISR.
 func (d *PartitionDriver) Read(f FetchPartition, replicaID int32, epoch int64, firstPass bool) (FetchResult, *ISRProposal) {
-	res, ip := d.p.read(f, reader{replicaID: replicaID, replicaEpoch: epoch, firstPass: firstPass}, readLimit{bytes: f.MaxBytes, atLeastOne: true})
+	res, ip := d.p.read(f, reader{replicaID: replicaID, replicaEpoch: epoch, firstPass: firstPass},
+		readLimit{bytes: f.MaxBytes, atLeastOne: true})
 	if ip == nil {
 		return res, nil
 	}
@@ -113,7 +114,8 @@ func (d *PartitionDriver) Read(f FetchPartition, replicaID int32, epoch int64, f
 
 // ReadCommitted is one pass of a read_committed consumer's Manager.Fetch over this partition.
 func (d *PartitionDriver) ReadCommitted(f FetchPartition) FetchResult {
-	res, _ := d.p.read(f, reader{replicaID: ConsumerReplicaID, committed: true}, readLimit{bytes: f.MaxBytes, atLeastOne: true})
+	res, _ := d.p.read(f, reader{replicaID: ConsumerReplicaID, committed: true},
+		readLimit{bytes: f.MaxBytes, atLeastOne: true})
 	return res
 }
 
@@ -168,7 +170,8 @@ type ISRProposal struct{ proposal isrProposal }
 // Item returns the proposal as an element of an AlterPartitions request from broker self.
 func (ip ISRProposal) Item(id fsm.PartitionID, self int32, brokerEpoch int64) *controllerv1.AlterPartition {
 	a := &controllerv1.AlterPartition{
-		TopicId: id.Topic.Bytes(), PartitionId: id.Partition, LeaderEpoch: ip.proposal.leaderEpoch, PartitionEpoch: ip.proposal.partitionEpoch,
+		TopicId: id.Topic.Bytes(), PartitionId: id.Partition,
+		LeaderEpoch: ip.proposal.leaderEpoch, PartitionEpoch: ip.proposal.partitionEpoch,
 		OfferLeadership: ip.proposal.offersLeadership,
 	}
 	for _, m := range ip.proposal.isr {

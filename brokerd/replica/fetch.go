@@ -85,8 +85,8 @@ type FetchResult struct {
 	ExpectedEpoch int32
 	// leaderEpoch is the leader epoch in which the read began.
 	leaderEpoch int32
-	// caughtUp is true if the caller has every record that it may read. A follower must also be in the maximal ISR, and the
-	// leader must have recorded its position.
+	// caughtUp is true if the caller has every record that it may read. A follower must also be in the maximal ISR, and
+	// the leader must have recorded its position.
 	caughtUp bool
 	// compacted is true if the topic is compacted. Its log can have empty batches, which a region cannot leave out.
 	compacted bool
@@ -158,7 +158,8 @@ type fetchServer struct {
 // Fetch reads partitions, and waits up to MaxWait for MinBytes. It returns early if a partition has an error or a
 // redirect, if the follower's log diverges or starts below the leader's, or if memory is too short for more records.
 //
-// A follower's fetch also reports its log end offset. It may advance the high watermark and add the follower to the ISR.
+// A follower's fetch also reports its log end offset.
+// It may advance the high watermark and add the follower to the ISR.
 func (m *Manager) Fetch(ctx context.Context, req FetchRequest) []FetchResult {
 	return m.fetchServer.fetch(ctx, req)
 }
@@ -204,9 +205,9 @@ type readPass struct {
 // final reports whether the pass is the response, without a wait for records or for memory.
 func (pass readPass) final() bool { return pass.complete && pass.needed == 0 }
 
-// repeat calls read whenever w is signalled or memory becomes available, until a pass is complete or MaxWait has passed.
-// It releases the records before it waits. Otherwise a client could hold memory for a minute by asking for one byte more
-// than the log contains.
+// repeat calls read whenever w is signalled or memory becomes available, until a pass is complete or MaxWait has
+// passed. It releases the records before it waits. Otherwise a client could hold memory for a minute by asking for one
+// byte more than the log contains.
 //
 // The price is that each pass reads the records again. A last pass runs after MaxWait, to return what has arrived even
 // if it is less than MinBytes.
@@ -235,7 +236,8 @@ func (pass readPass) repeat(ctx context.Context, req FetchRequest, w *waiter, re
 	}
 }
 
-// await waits for a signal, the end of ctx, or for delay if that is positive. It adds the time to idle, unless that is nil.
+// await waits for a signal, the end of ctx, or for delay if that is positive.
+// It adds the time to idle, unless that is nil.
 func (w *waiter) await(ctx context.Context, delay time.Duration, idle *time.Duration) {
 	begun := time.Now()
 	if delay > 0 {

@@ -32,8 +32,8 @@ const (
 	// warnInterval is the minimum time between two warnings about an unreachable leader.
 	warnInterval = 30 * time.Second
 	// partitionBackoffMin and partitionBackoffMax limit the delay for one partition after the leader returned an error for
-	// it. Kafka waits 1 s (replica.fetch.backoff.ms). But usually the leader is only about a millisecond behind in applying
-	// the metadata, and producers with acks=all wait for the next fetch.
+	// it. Kafka waits 1 s (replica.fetch.backoff.ms). But usually the leader is only about a millisecond behind in
+	// applying the metadata, and producers with acks=all wait for the next fetch.
 	partitionBackoffMin = time.Millisecond
 	partitionBackoffMax = 50 * time.Millisecond
 	// flushWaitMax is how long the next fetch waits until the records of the last one are on disk. After that it leaves
@@ -270,8 +270,8 @@ func (f *fetcher) connect(ctx context.Context) (err error) {
 	return err
 }
 
-// dial connects to the leader's inter-broker listener. It looks up the address each time, because a restarted broker may
-// have a new one.
+// dial connects to the leader's inter-broker listener. It looks up the address each time, because a restarted broker
+// may have a new one.
 func (f *fetcher) dial(ctx context.Context) (*wire.Conn, error) {
 	b, ok := f.cfg.images.latest.Load().Broker(f.leader)
 	if !ok {

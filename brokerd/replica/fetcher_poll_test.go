@@ -94,7 +94,9 @@ func (s *testManager) followed(topic byte) fsm.PartitionID {
 	id := fsm.UUID{15: topic}
 	s.write(
 		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: topicName(topic), TopicId: id.Bytes()}}},
-		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{TopicId: id.Bytes(), Replicas: []int32{2, 1}, Isr: []int32{2, 1}, Leader: 2}}},
+		&metadatav1.Record{Kind: &metadatav1.Record_Partition{
+			Partition: &metadatav1.Partition{TopicId: id.Bytes(), Replicas: []int32{2, 1}, Isr: []int32{2, 1}, Leader: 2},
+		}},
 	)
 	return fsm.PartitionID{Topic: id}
 }

@@ -100,7 +100,8 @@ func (f *fetcher) candidates() map[fsm.PartitionID]*assignment {
 	return candidates
 }
 
-// itemFor returns the position of a partition, or false if it must not be fetched now. A delayed partition lowers r.next.
+// itemFor returns the position of a partition, or false if it must not be fetched now.
+// A delayed partition lowers r.next.
 func (f *fetcher) itemFor(a *assignment, now time.Time, r *round) (fetchItem, bool) {
 	if a == nil {
 		return fetchItem{}, false
@@ -146,7 +147,8 @@ func (f *fetcher) request(r round, wait time.Duration) *kmsg.FetchRequest {
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, encodePosition(item.sent))
 	}
 	for _, id := range r.forgotten {
-		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{TopicID: id.Topic, Partitions: []int32{id.Partition}})
+		req.ForgottenTopics = append(req.ForgottenTopics,
+			kmsg.FetchRequestForgottenTopic{TopicID: id.Topic, Partitions: []int32{id.Partition}})
 	}
 	return req
 }
@@ -244,7 +246,8 @@ func (f *fetcher) reportTruncation(item fetchItem, t truncation) {
 	}
 	switch {
 	case t.kept.GivenUp:
-		f.cfg.logger.Warn("truncated records that may have been acknowledged; print them with `skiff log dump PATH`", fields...)
+		f.cfg.logger.Warn("truncated records that may have been acknowledged; print them with `skiff log dump PATH`",
+			fields...)
 		f.cfg.purgeSoon() // also lists the tail
 	case t.kept.skipped != nil:
 		f.cfg.logger.Warn("truncated uncommitted records without saving them", append(fields, "error", t.kept.skipped)...)

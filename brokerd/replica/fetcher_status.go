@@ -185,7 +185,8 @@ func (m *Manager) FailedReplicas() map[fsm.PartitionID]error {
 	failed, closed := m.partitions.failures()
 	for p := range sleep.Spread(m.partitions.all()) {
 		switch err, d := p.failure.Load(), p.damaged(); {
-		case closed || p.offline() || err != nil && errors.Is(*err, ErrUnknownPartition): // the last one was removed meanwhile
+		// The last one was removed meanwhile.
+		case closed || p.offline() || err != nil && errors.Is(*err, ErrUnknownPartition):
 		case err != nil:
 			failed[p.id] = *err
 		case d != nil:

@@ -84,7 +84,8 @@ func (p *Partition) scheduleFlush() {
 			s.queued = true
 			p.requestFlush(p)
 		}
-	case unflushed > 0 && s.timer == nil && p.settings.FlushInterval > 0 && p.dir != nil: // a PartitionDriver has no timers
+	// A PartitionDriver has no timers.
+	case unflushed > 0 && s.timer == nil && p.settings.FlushInterval > 0 && p.dir != nil:
 		s.timer = time.AfterFunc(p.settings.FlushInterval, p.flushOverdue)
 	}
 }
@@ -130,7 +131,8 @@ func (p *Partition) flush() {
 	}
 	p.mu.Unlock()
 	if disk.IsOutOfFiles(err) && !errors.Is(err, partlog.ErrStorage) {
-		p.dir.warnings.Warn("cannot flush a log; writes to its partition wait", "partition", p.name(), "error", hintFiles(err))
+		p.dir.warnings.Warn("cannot flush a log; writes to its partition wait",
+			"partition", p.name(), "error", hintFiles(err))
 		time.AfterFunc(reopenInterval, func() { p.endFlush(nil) }) // that queues the flush again
 		return
 	}

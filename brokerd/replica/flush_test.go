@@ -335,7 +335,8 @@ func TestASlowDirectoryIsLeftOutOfTheFetch(t *testing.T) {
 			f.add(p, 1)
 			q := kmsg.NewFetchResponseTopicPartition()
 			q.Partition, q.RecordBatches = id.Partition, records(t, 0, 1, 3)
-			resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{TopicID: id.Topic, Partitions: []kmsg.FetchResponseTopicPartition{q}})
+			resp.Topics = append(resp.Topics,
+				kmsg.FetchResponseTopic{TopicID: id.Topic, Partitions: []kmsg.FetchResponseTopicPartition{q}})
 		}
 		_, release := s.holdSyncs(s.dirs[s.where(slow)].Path)
 		f.nextRound(time.Now())

@@ -40,8 +40,8 @@ func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
 	return f, nil
 }
 
-// recheckPosition reports a change that no fetch has caused. Call it whenever the result of position or throttles.laneOf may
-// have changed, because a fetcher never visits an idle partition by itself. It does not need mu.
+// recheckPosition reports a change that no fetch has caused. Call it whenever the result of position or
+// throttles.laneOf may have changed, because a fetcher never visits an idle partition by itself. It does not need mu.
 func (p *Partition) recheckPosition() {
 	if p.positionChanged != nil {
 		p.positionChanged(p.id)
@@ -165,8 +165,9 @@ func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 // startsInsideBatch returns the base offset of the first fetched batch, if the log must restart there because it ends
 // inside that batch. A log start offset can be any offset, but a batch is copied whole.
 //
-// For example, DeleteRecords has moved the leader's start to 15, inside the batch from 10 to 19. A new follower restarts
-// its log at 15 and receives that batch. It restarts again at 10, appends the batch, and then moves its start to 15.
+// For example, DeleteRecords has moved the leader's start to 15, inside the batch from 10 to 19. A new follower
+// restarts its log at 15 and receives that batch.
+// It restarts again at 10, appends the batch, and then moves its start to 15.
 //
 // The restart removes only records that the leader has deleted.
 func (p *Partition) startsInsideBatch(c fetchedData) (base int64, ok bool) {
@@ -186,7 +187,8 @@ func (p *Partition) startsInsideBatch(c fetchedData) (base int64, ok bool) {
 func (p *Partition) handleOutOfRange(c fetchedData, high int64) (truncation, error) {
 	end := p.log.EndOffset()
 	if c.logStart <= end && p.log.StartOffset() < end {
-		return truncation{}, fmt.Errorf("%s: the leader's log starts at %d, the local log ends at %d: %w", p.name(), c.logStart, end, ErrOffsetOutOfRange)
+		return truncation{}, fmt.Errorf("%s: the leader's log starts at %d, the local log ends at %d: %w",
+			p.name(), c.logStart, end, ErrOffsetOutOfRange)
 	}
 	return truncation{from: end, to: c.logStart, high: high}, p.restartAt(c.logStart)
 }

@@ -13,7 +13,8 @@ func (b *testReplica) copyBatches(leaderEpoch int32, sizes ...int) {
 	b.follow(3, leaderEpoch)
 	for _, n := range sizes {
 		end := b.log.EndOffset()
-		if _, err := b.applyFetch(fetchedData{leaderEpoch: leaderEpoch, records: records(b.t, end, leaderEpoch, n)}); err != nil {
+		_, err := b.applyFetch(fetchedData{leaderEpoch: leaderEpoch, records: records(b.t, end, leaderEpoch, n)})
+		if err != nil {
 			b.t.Fatal(err)
 		}
 	}
@@ -29,7 +30,8 @@ func (b *testReplica) catchUp(leader *testReplica) {
 	}
 	start, end := leader.log.StartOffset(), leader.log.EndOffset()
 	if b.log.StartOffset() != start || b.log.EndOffset() != end {
-		b.t.Fatalf("the follower has offsets %d to %d, the leader %d to %d", b.log.StartOffset(), b.log.EndOffset(), start, end)
+		b.t.Fatalf("the follower has offsets %d to %d, the leader %d to %d",
+			b.log.StartOffset(), b.log.EndOffset(), start, end)
 	}
 	want, wantErr := leader.log.Read(start, 1<<20, end, true)
 	got, err := b.log.Read(start, 1<<20, end, true)
@@ -46,7 +48,8 @@ func (b *testReplica) fetchFrom(leader *testReplica) error {
 		return err
 	}
 	at.MaxBytes = 1 << 20
-	res, _ := leader.read(at, reader{replicaID: 2, replicaEpoch: 12, firstPass: true}, readLimit{bytes: 1 << 20, atLeastOne: true})
+	res, _ := leader.read(at, reader{replicaID: 2, replicaEpoch: 12, firstPass: true},
+		readLimit{bytes: 1 << 20, atLeastOne: true})
 	_, err = d.ApplyFetchResult(leader.leaderEpoch, res)
 	return err
 }

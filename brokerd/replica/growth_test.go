@@ -27,8 +27,8 @@ func (s *testManager) createLarge(topic byte, partitions int32) fsm.UUID {
 	return id
 }
 
-// The garbage of these tasks would make the collector mark the whole heap again and again. The bubble keeps the manager's
-// own timers from running them meanwhile.
+// The garbage of these tasks would make the collector mark the whole heap again and again. The bubble keeps the
+// manager's own timers from running them meanwhile.
 func TestPeriodicTasksAllocateNothingForAPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 200
@@ -70,7 +70,8 @@ func TestTheListOfPartitionsFollowsTheMapAndNeverChanges(t *testing.T) {
 func TestTheCheckpointStaysUntilTheLogsAreOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, want := t.TempDir(), map[fsm.PartitionID]int64{testPartition: 5}
-		if err := os.WriteFile(filepath.Join(dir, highWatermarksFile), appendHighWatermarks(nil, maps.All(want)), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, highWatermarksFile),
+			appendHighWatermarks(nil, maps.All(want)), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		m, err := Open(Config{NodeID: 1, Directories: []Directory{{Path: dir}}})
@@ -90,7 +91,9 @@ func TestTheCheckpointStaysUntilTheLogsAreOpen(t *testing.T) {
 func TestEachTopicOfADeltaGetsItsOwnSettings(t *testing.T) {
 	s := newTestManager(t)
 	config := func(r fsm.ConfigResource, key, value string) *metadatav1.Record {
-		return &metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{ResourceType: r.Type, ResourceName: r.Name, Key: key, Value: &value}}}
+		return &metadatav1.Record{Kind: &metadatav1.Record_Config{
+			Config: &metadatav1.Config{ResourceType: r.Type, ResourceName: r.Name, Key: key, Value: &value},
+		}}
 	}
 	want := func(step string, limits ...int32) {
 		t.Helper()
@@ -105,7 +108,8 @@ func TestEachTopicOfADeltaGetsItsOwnSettings(t *testing.T) {
 	}
 	s.write(config(fsm.BrokerResource(""), "message.max.bytes", "1000"))
 	want("a new default", 1000, 1000, 1000, 1000)
-	s.write(config(fsm.TopicResource(topicName(2)), "max.message.bytes", "2000"), config(fsm.TopicResource(topicName(3)), "max.message.bytes", "3000"))
+	s.write(config(fsm.TopicResource(topicName(2)), "max.message.bytes", "2000"),
+		config(fsm.TopicResource(topicName(3)), "max.message.bytes", "3000"))
 	want("two topics", 1000, 2000, 3000, 1000)
 	s.restart()
 	want("after a restart", 1000, 2000, 3000, 1000)
@@ -116,7 +120,8 @@ func TestAllReplicasOfADeletedTopicBecomeStrays(t *testing.T) {
 	topic := s.createLarge(1, 2*closersMax)
 	s.append(fsm.PartitionID{Topic: topic, Partition: 7})
 	s.remove(fsm.PartitionID{Topic: topic})
-	if in, away := s.files("partitions"), s.files("stray"); len(in) != 0 || len(away) != 2*closersMax || len(s.partitions.all()) != 0 {
+	in, away := s.files("partitions"), s.files("stray")
+	if len(in) != 0 || len(away) != 2*closersMax || len(s.partitions.all()) != 0 {
 		t.Fatalf("partitions %v, stray %v", in, away)
 	}
 }
@@ -126,11 +131,13 @@ func TestACheckpointWithoutAFileDescriptorKeepsTheDirectoryOnline(t *testing.T) 
 	s := newTestManager(t)
 	id := s.create(1)
 	var limit syscall.Rlimit
-	err := errors.Join(s.AwaitFlushed(t.Context(), []Appended{s.startAppend(id)})[0], syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
+	err := errors.Join(s.AwaitFlushed(t.Context(), []Appended{s.startAppend(id)})[0],
+		syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = errors.Join(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max}), s.upkeep.checkpoint(), syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
+	err = errors.Join(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max}),
+		s.upkeep.checkpoint(), syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
 	if err = errors.Join(err, s.upkeep.checkpoint(), s.Directories()[0].Err); err != nil {
 		t.Fatal(err)
 	}

@@ -28,8 +28,8 @@ type host struct {
 	requestFlush func(*Partition)
 	// flushLog gives a log its own fsync.
 	flushLog func(*partlog.Log) error
-	// positionChanged asks a follower's fetcher to check the partition before its next request. It does not block. It is nil
-	// under a PartitionDriver.
+	// positionChanged asks a follower's fetcher to check the partition before its next request. It does not block. It
+	// is nil under a PartitionDriver.
 	positionChanged func(fsm.PartitionID)
 	// plainBytesMax is Config.PlainBytesMax.
 	plainBytesMax int

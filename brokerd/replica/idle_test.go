@@ -136,7 +136,8 @@ func TestAFetcherLearnsOfEachChangeThatNoFetchHasCaused(t *testing.T) {
 				f.session.id = 1
 				c.change(s)
 				r := f.nextRound(time.Now())
-				if got := fmt.Sprintf("%d positions, %d forgotten, %d leaving", len(r.items), len(r.forgotten), len(r.leaving)); got != c.want {
+				if got := fmt.Sprintf("%d positions, %d forgotten, %d leaving",
+					len(r.items), len(r.forgotten), len(r.leaving)); got != c.want {
 					t.Errorf("got %s, want %s", got, c.want)
 				}
 			})

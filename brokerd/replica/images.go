@@ -26,7 +26,8 @@ type images struct {
 // the partitions may have the restored retention.ms that the operator corrected before confirming.
 func (i *images) mayDelete() bool {
 	applied, latest := i.applied.Load(), i.latest.Load()
-	return applied != nil && applied.Confirmed() && latest.Confirmed() && applied.Lineage().ID == latest.Lineage().ID && i.trusted()
+	return applied != nil && applied.Confirmed() && latest.Confirmed() &&
+		applied.Lineage().ID == latest.Lineage().ID && i.trusted()
 }
 
 // newView captures the current time and metadata for the leader's decisions.
@@ -64,8 +65,8 @@ type topicSettings struct {
 	*topicconfig.Settings
 }
 
-// settingsOf returns a topic's settings. Computing them takes longer than a change of role, so it keeps the last result. A
-// delta lists the partitions of a topic together.
+// settingsOf returns a topic's settings. Computing them takes longer than a change of role, so it keeps the last
+// result. A delta lists the partitions of a topic together.
 func (i *images) settingsOf(img *fsm.Image, topic string) *topicconfig.Settings {
 	key := topic
 	if len(img.Configs(fsm.TopicResource(topic))) == 0 {

@@ -6,11 +6,14 @@ import "github.com/skiffmq/skiff/internal/invariants"
 // every ISR change ends with such an attempt. p.mu must be held.
 func (p *Partition) assertLeader(oldHigh int64) {
 	l := p.leader
-	if logEpoch, _ := p.log.LatestEpoch(); p.follower != nil || l.leaderEpoch != p.leaderEpoch || logEpoch != p.leaderEpoch {
-		invariants.Failf(14, "%s: leading in epoch %d, but the metadata has %d and the log has %d", p.name(), l.leaderEpoch, p.leaderEpoch, logEpoch)
+	logEpoch, _ := p.log.LatestEpoch()
+	if p.follower != nil || l.leaderEpoch != p.leaderEpoch || logEpoch != p.leaderEpoch {
+		invariants.Failf(14, "%s: leading in epoch %d, but the metadata has %d and the log has %d",
+			p.name(), l.leaderEpoch, p.leaderEpoch, logEpoch)
 	}
 	if l.isr.partitionEpoch != p.partitionEpoch {
-		invariants.Failf(19, "%s: using the ISR of partition epoch %d in epoch %d", p.name(), l.isr.partitionEpoch, p.partitionEpoch)
+		invariants.Failf(19, "%s: using the ISR of partition epoch %d in epoch %d",
+			p.name(), l.isr.partitionEpoch, p.partitionEpoch)
 	}
 	p.assertOffsets()
 	if l.high < oldHigh {
@@ -24,7 +27,8 @@ func (p *Partition) assertLeader(oldHigh int64) {
 	// A new leader inherits its high watermark before any follower has fetched, so only an advance can be checked.
 	if l.high > oldHigh {
 		if flushed := p.log.DurableOffset(); p.durable() && l.high > flushed {
-			invariants.Failf(17, "%s: high watermark %d, but the durable log is flushed only up to %d", p.name(), l.high, flushed)
+			invariants.Failf(17, "%s: high watermark %d, but the durable log is flushed only up to %d",
+				p.name(), l.high, flushed)
 		}
 		p.assertReplicatedTo(12, l.isr.committed)
 		p.assertReplicatedTo(15, l.isr.proposed)
@@ -35,7 +39,8 @@ func (p *Partition) assertLeader(oldHigh int64) {
 func (p *Partition) assertReplicatedTo(invariant int, brokers []int32) {
 	for _, id := range brokers {
 		if f, ok := p.leader.followers[id]; ok && f.end < p.leader.high {
-			invariants.Failf(invariant, "%s: high watermark %d, but the log of broker %d ends at %d", p.name(), p.leader.high, id, f.end)
+			invariants.Failf(invariant, "%s: high watermark %d, but the log of broker %d ends at %d",
+				p.name(), p.leader.high, id, f.end)
 		}
 	}
 }
@@ -51,6 +56,7 @@ func (p *Partition) assertOffsets() {
 func (p *Partition) assertAcknowledged(a Appended) {
 	l := p.leader
 	if a.LastOffset >= l.high || len(l.isr.committed) < l.effectiveMinISR(p.view()) {
-		invariants.Failf(13, "%s: offset %d acknowledged with high watermark %d and ISR %v", p.name(), a.LastOffset, l.high, l.isr.committed)
+		invariants.Failf(13, "%s: offset %d acknowledged with high watermark %d and ISR %v",
+			p.name(), a.LastOffset, l.high, l.isr.committed)
 	}
 }

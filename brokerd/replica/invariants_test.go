@@ -12,7 +12,8 @@ import (
 	"github.com/skiffmq/skiff/internal/invariants"
 )
 
-// leaderAtOffset10 returns the leader of an empty log that starts at offset 10. Broker 2 is in sync, and broker 3 is not.
+// leaderAtOffset10 returns the leader of an empty log that starts at offset 10.
+// Broker 2 is in sync, and broker 3 is not.
 func leaderAtOffset10(t *testing.T) *Partition {
 	t.Helper()
 	log, err := partlog.Open("/a-0", partlog.Options{FS: partlogtest.New()})

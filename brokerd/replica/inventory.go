@@ -254,8 +254,10 @@ func (p *Partition) inventory() *controllerv1.ReplicaInventory {
 	}
 	greatest, _ := p.log.LatestEpoch()
 	r := &controllerv1.ReplicaInventory{
-		TopicId: p.id.Topic.Bytes(), PartitionId: p.id.Partition, LastLeaderEpoch: p.log.LastRecordEpoch(), GreatestLeaderEpoch: greatest,
-		LogStartOffset: p.log.StartOffset(), LogEndOffset: p.log.EndOffset(), Clean: !p.log.Recovered().Unclean, Complete: p.log.Complete(),
+		TopicId: p.id.Topic.Bytes(), PartitionId: p.id.Partition,
+		LastLeaderEpoch: p.log.LastRecordEpoch(), GreatestLeaderEpoch: greatest,
+		LogStartOffset: p.log.StartOffset(), LogEndOffset: p.log.EndOffset(),
+		Clean: !p.log.Recovered().Unclean, Complete: p.log.Complete(),
 		Damaged: p.damaged() != nil || p.log.Cut(),
 	}
 	p.mu.Lock()
@@ -312,7 +314,8 @@ func (d *directory) strayInventory(st stray.Stray) *controllerv1.ReplicaInventor
 		about.Configs = append(about.Configs, &controllerv1.StrayConfig{Key: c.Key, Value: c.Value})
 	}
 	return &controllerv1.ReplicaInventory{
-		TopicId: st.ID.Topic.Bytes(), PartitionId: st.ID.Partition, LastLeaderEpoch: s.LastEpoch, GreatestLeaderEpoch: s.GreatestEpoch,
+		TopicId: st.ID.Topic.Bytes(), PartitionId: st.ID.Partition,
+		LastLeaderEpoch: s.LastEpoch, GreatestLeaderEpoch: s.GreatestEpoch,
 		LogStartOffset: s.StartOffset, LogEndOffset: s.EndOffset, Clean: s.Clean, Stray: about, Unreadable: unread,
 	}
 }

@@ -204,7 +204,8 @@ func (c *contacts) watchIsolation(ctx context.Context) {
 		c.all.Store(isolated > 0 && connected == 0)
 		switch before := c.isolatedLeaders.Swap(isolated); {
 		case before == 0 && isolated > 0:
-			c.logger.Warn("no contact with the controller or an in-sync follower; refusing clients of these partitions", "partitions", isolated,
+			c.logger.Warn("no contact with the controller or an in-sync follower; refusing clients of these partitions",
+				"partitions", isolated,
 				"fix", "check this broker's network, and run `skiff doctor`")
 		case before > 0 && isolated == 0:
 			c.logger.Info("no longer an isolated leader")
@@ -236,8 +237,8 @@ func (c *contacts) checkIsolation() (isolated, connected int64) {
 	return isolated, connected
 }
 
-// MarkOutdated makes the broker refuse the clients of all partitions with several replicas, until it has applied the given
-// metadata offset. A hung disk blocks the metadata, so the broker cannot see which leaderships it has lost
+// MarkOutdated makes the broker refuse the clients of all partitions with several replicas, until it has applied the
+// given metadata offset. A hung disk blocks the metadata, so the broker cannot see which leaderships it has lost
 // (docs/internals/design/replication.md#unwritable-disks).
 func (m *Manager) MarkOutdated(until int64) { m.contacts.outdatedUntil.Store(until) }
 
@@ -262,7 +263,8 @@ func (c *contacts) roleOutdated(id fsm.PartitionID) bool {
 // requested returns the partition that a request names.
 func (c *contacts) requested(id fsm.PartitionID) (*Partition, error) {
 	if c.roleOutdated(id) {
-		return nil, fmt.Errorf("a disk of broker %d hangs, so it cannot follow leader changes: %w", c.self, ErrNotLeaderOrFollower)
+		return nil, fmt.Errorf("a disk of broker %d hangs, so it cannot follow leader changes: %w",
+			c.self, ErrNotLeaderOrFollower)
 	}
 	return c.partitions.get(id)
 }

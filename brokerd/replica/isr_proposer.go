@@ -90,8 +90,8 @@ func (o *proposer) run(ctx context.Context) {
 	}
 }
 
-// nextBatch returns proposals that are still pending, and drops the superseded ones that it meets. It copies them first, so
-// that it does not acquire a partition's mutex while holding its own.
+// nextBatch returns proposals that are still pending, and drops the superseded ones that it meets. It copies them
+// first, so that it does not acquire a partition's mutex while holding its own.
 func (o *proposer) nextBatch() (batch []queuedProposal) {
 	for len(batch) == 0 {
 		if len(o.next) == 0 {
@@ -125,7 +125,8 @@ func (o *proposer) nextBatch() (batch []queuedProposal) {
 func (o *proposer) drop(q queuedProposal) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if now, ok := o.queue[q.p.id]; ok && now.proposal.leaderEpoch == q.proposal.leaderEpoch && now.proposal.partitionEpoch == q.proposal.partitionEpoch {
+	if now, ok := o.queue[q.p.id]; ok && now.proposal.leaderEpoch == q.proposal.leaderEpoch &&
+		now.proposal.partitionEpoch == q.proposal.partitionEpoch {
 		delete(o.queue, q.p.id)
 	}
 }
@@ -140,7 +141,8 @@ func (o *proposer) send(ctx context.Context, batch []queuedProposal) bool {
 		return false
 	}
 	if len(resp.GetPartitions()) != len(batch) {
-		o.logger.Error("ISR change response has the wrong number of partitions", "expected", len(batch), "received", len(resp.GetPartitions()))
+		o.logger.Error("ISR change response has the wrong number of partitions",
+			"expected", len(batch), "received", len(resp.GetPartitions()))
 		return false
 	}
 	done, grown := true, 0
@@ -214,9 +216,11 @@ func (o *proposer) handle(q queuedProposal, r *controllerv1.AlterPartitionResult
 		controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, controllerv1.ErrorCode_ERROR_CODE_NEW_LEADER_ELECTED:
 		o.drop(q)
 		// The local metadata is out of date. The proposal stays pending until a newer delta supersedes it.
-		o.logger.Info("ISR change is outdated; waiting for newer metadata", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
+		o.logger.Info("ISR change is outdated; waiting for newer metadata",
+			"partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
 	default:
-		o.logger.Warn("ISR change failed; retrying", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
+		o.logger.Warn("ISR change failed; retrying",
+			"partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
 		return false
 	}
 	return true

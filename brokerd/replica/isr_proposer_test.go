@@ -21,13 +21,17 @@ type fakeController struct {
 	respond  func(n int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error)
 }
 
-func (a *fakeController) alter(_ context.Context, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
+func (a *fakeController) alter(
+	_ context.Context, req *controllerv1.AlterPartitionsRequest,
+) (*controllerv1.AlterPartitionsResponse, error) {
 	a.requests = append(a.requests, req)
 	return a.respond(len(a.requests), req)
 }
 
 func rejecting(code controllerv1.ErrorCode) *controllerv1.AlterPartitionsResponse {
-	return &controllerv1.AlterPartitionsResponse{Partitions: []*controllerv1.AlterPartitionResult{{Error: &controllerv1.Error{Code: code, Message: "no"}}}}
+	return &controllerv1.AlterPartitionsResponse{
+		Partitions: []*controllerv1.AlterPartitionResult{{Error: &controllerv1.Error{Code: code, Message: "no"}}},
+	}
 }
 
 func accepting(req *controllerv1.AlterPartitionsRequest) *controllerv1.AlterPartitionsResponse {
@@ -45,7 +49,10 @@ func accepting(req *controllerv1.AlterPartitionsRequest) *controllerv1.AlterPart
 // propose makes broker 2 catch up, and then lets the proposer run for a minute of virtual time.
 func propose(t *testing.T, c *fakeController) *testReplica {
 	t.Helper()
-	m, err := Open(Config{NodeID: 1, Directories: []Directory{{ID: fsm.UUID{15: 109}, Path: t.TempDir()}}, BrokerEpoch: func() int64 { return 11 }, Alter: c.alter})
+	m, err := Open(Config{
+		NodeID: 1, Directories: []Directory{{ID: fsm.UUID{15: 109}, Path: t.TempDir()}},
+		BrokerEpoch: func() int64 { return 11 }, Alter: c.alter,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

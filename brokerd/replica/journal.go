@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// journalBytesMax is the size of a journal. With less, a checkpoint of a thousand logs can take longer than filling the
-	// other half.
+	// journalBytesMax is the size of a journal. With less, a checkpoint of a thousand logs can take longer than filling
+	// the other half.
 	journalBytesMax = 256 << 20
 	// journalShare limits a journal to 1/16 of the free space. Below journalBytesMin it would mostly wait for checkpoints.
 	journalShare    = 16
@@ -65,11 +65,12 @@ func (j *directoryJournal) usable() bool { return j.Ready() && j.absence.Load() 
 
 // watchJournal remembers which file is the journal.
 func (d *directory) watchJournal() {
-	d.journal.pathWatch, _ = disk.WatchPath(filepath.Join(d.Path, partlog.JournalName)) // without a file, Check returns nil
+	// Without a file, Check returns nil.
+	d.journal.pathWatch, _ = disk.WatchPath(filepath.Join(d.Path, partlog.JournalName))
 }
 
-// ReplayJournal writes the records in the journal of a log directory to their logs, and logs damage. A tool calls it before
-// it changes the logs of a stopped broker.
+// ReplayJournal writes the records in the journal of a log directory to their logs, and logs damage. A tool calls it
+// before it changes the logs of a stopped broker.
 func ReplayJournal(path string, logger hclog.Logger) error {
 	j, replayed, err := partlog.OpenJournal(journalOptions(path, partlog.Options{}))
 	if err != nil {
@@ -79,8 +80,8 @@ func ReplayJournal(path string, logger hclog.Logger) error {
 	return j.Close()
 }
 
-// RemoveCompleteMarks durably removes the complete marks of all logs in a log directory, for example because it may be a
-// stale copy. It returns their number. fsys may be nil.
+// RemoveCompleteMarks durably removes the complete marks of all logs in a log directory, for example because it may be
+// a stale copy. It returns their number. fsys may be nil.
 func RemoveCompleteMarks(fsys vfs.FS, path string) (removed int, err error) {
 	dir := filepath.Join(path, stray.PartitionsDir)
 	entries, err := os.ReadDir(dir)
@@ -100,9 +101,11 @@ func RemoveCompleteMarks(fsys vfs.FS, path string) (removed int, err error) {
 }
 
 func journalOptions(path string, log partlog.Options) partlog.JournalOptions {
-	return partlog.JournalOptions{FS: log.FS, Files: log.Files, Dir: path, LogDir: func(topic [16]byte, partition int32) string {
-		return filepath.Join(path, stray.PartitionsDir, stray.PartitionName(fsm.PartitionID{Topic: topic, Partition: partition}))
-	}}
+	return partlog.JournalOptions{FS: log.FS, Files: log.Files,
+		Dir: path, LogDir: func(topic [16]byte, partition int32) string {
+			return filepath.Join(path, stray.PartitionsDir,
+				stray.PartitionName(fsm.PartitionID{Topic: topic, Partition: partition}))
+		}}
 }
 
 // openJournal replays the journal of d. It runs before any log of d is opened.
@@ -135,7 +138,8 @@ func (d *directory) reportReplay(replayed partlog.Replayed) {
 // journalDamaged reports the first damage.
 func (d *directory) journalDamaged(what string) {
 	if d.journal.damage.CompareAndSwap(nil, &what) {
-		d.logger.Error("journal could not restore all records; after a power failure, this broker's replicas may lack some", "dir", d.Path, "reason", what)
+		d.logger.Error("journal could not restore all records; after a power failure, this broker's replicas may lack some",
+			"dir", d.Path, "reason", what)
 	}
 }
 
@@ -146,8 +150,8 @@ func (j *directoryJournal) countFlush() {
 	}
 }
 
-// runJournal creates the journal of d when it is needed, and runs its checkpoints. Each directory has its own goroutine,
-// because both take long.
+// runJournal creates the journal of d when it is needed, and runs its checkpoints. Each directory has its own
+// goroutine, because both take long.
 func (d *directory) runJournal(ctx context.Context) {
 	tick, watch := time.NewTicker(journalInterval), time.NewTicker(journalWatchInterval)
 	defer tick.Stop()
@@ -169,8 +173,8 @@ func (d *directory) runJournal(ctx context.Context) {
 	}
 }
 
-// maybeCreateJournal creates the file of a journal that has none. After a failure the logs keep their own fsyncs, and the
-// next busy interval tries again.
+// maybeCreateJournal creates the file of a journal that has none. After a failure the logs keep their own fsyncs, and
+// the next busy interval tries again.
 func (d *directory) maybeCreateJournal(ctx context.Context) {
 	if d.journal.Ready() {
 		return
@@ -186,19 +190,21 @@ func (d *directory) maybeCreateJournal(ctx context.Context) {
 		d.journal.absence.Store(nil)
 		d.logger.Info("journal created", "dir", d.Path, "bytes", bytes)
 	} else if ctx.Err() == nil && d.journal.absence.Swap(new(err.Error())) == nil {
-		d.logger.Warn("cannot create the journal; durable partitions are safe, but each needs its own fsyncs", "dir", d.Path, "error", err)
+		d.logger.Warn("cannot create the journal; durable partitions are safe, but each needs its own fsyncs",
+			"dir", d.Path, "error", err)
 	}
 }
 
-// maybeRetireJournal stops using a journal whose file was deleted or replaced, and flushes the logs that depend on it. Writes
-// to the open file would still succeed, but no start could replay them.
+// maybeRetireJournal stops using a journal whose file was deleted or replaced, and flushes the logs that depend on it.
+// Writes to the open file would still succeed, but no start could replay them.
 func (d *directory) maybeRetireJournal() {
 	err := d.journal.pathWatch.Check()
 	if !errors.Is(err, disk.ErrGone) {
 		return
 	}
 	if d.journal.absence.Swap(new(err.Error()+"; restart the broker")) == nil {
-		d.logger.Warn("the journal is gone; each durable partition needs its own fsyncs until the broker restarts", "dir", d.Path, "error", err)
+		d.logger.Warn("the journal is gone; each durable partition needs its own fsyncs until the broker restarts",
+			"dir", d.Path, "error", err)
 	}
 	for range 2 { // both halves; the next call covers a commit that is still running
 		d.checkpointJournal()
@@ -214,7 +220,8 @@ func (d *directory) checkpointJournal() {
 	}
 }
 
-// closeJournals closes the journals. The logs must be closed. The journal of a failed directory stays for the next start.
+// closeJournals closes the journals. The logs must be closed.
+// The journal of a failed directory stays for the next start.
 func (ds *directories) closeJournals() (err error) {
 	for _, d := range ds.all {
 		if d.err() == nil {

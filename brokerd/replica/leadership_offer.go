@@ -12,10 +12,12 @@ type offerState struct {
 
 // checkFollowers is the leader's periodic check. It proposes a smaller ISR, or offers the leadership.
 //
-// If several followers stop fetching together, the leader is probably the one that is cut off. Shrinking the ISR to itself
-// would then stop acks=all until the network is repaired. So it first asks the controller to continue without it, once.
+// If several followers stop fetching together, the leader is probably the one that is cut off. Shrinking the ISR to
+// itself would then stop acks=all until the network is repaired.
+// So it first asks the controller to continue without it, once.
 //
-// The offer needs two checks some time apart. After a pause of this process, the first one runs before any fetch is read.
+// The offer needs two checks some time apart.
+// After a pause of this process, the first one runs before any fetch is read.
 func (l *leader) checkFollowers(v view) (isrProposal, bool) {
 	if l.isr.pending() {
 		return isrProposal{}, false

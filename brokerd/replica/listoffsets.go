@@ -60,7 +60,8 @@ func (p *Partition) checkListOffset(q ListOffsetQuery) (int64, error) {
 		return 0, err
 	}
 	if q.Timestamp != TimestampEarliest && p.leader.high < p.leader.tookOver {
-		return 0, fmt.Errorf("%s: high watermark %d is below offset %d, at which this leader took over: %w", p.name(), p.leader.high, p.leader.tookOver, ErrOffsetNotAvailable)
+		return 0, fmt.Errorf("%s: high watermark %d is below offset %d, at which this leader took over: %w",
+			p.name(), p.leader.high, p.leader.tookOver, ErrOffsetNotAvailable)
 	}
 	if q.ReadCommitted {
 		return p.lastStableOffset(), nil

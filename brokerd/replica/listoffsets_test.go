@@ -15,7 +15,8 @@ func TestTheEarliestOffsetHasItsOwnEpoch(t *testing.T) {
 	s.lead(id)
 	want := func(timestamp int64, result ListOffsetResult) {
 		t.Helper()
-		if got, err := s.ListOffset(id, ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: timestamp}); err != nil || got != result {
+		got, err := s.ListOffset(id, ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: timestamp})
+		if err != nil || got != result {
 			t.Errorf("timestamp %d: got %+v, %v; want %+v", timestamp, got, err, result)
 		}
 	}

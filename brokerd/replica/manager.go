@@ -96,7 +96,8 @@ func (c Config) withDefaults() Config {
 		field *time.Duration
 		value time.Duration
 	}{
-		{&c.LagMax, DefaultLagMax}, {&c.FetchWaitMax, DefaultFetchWaitMax}, {&c.CheckpointInterval, DefaultCheckpointInterval},
+		{&c.LagMax, DefaultLagMax}, {&c.FetchWaitMax, DefaultFetchWaitMax},
+		{&c.CheckpointInterval, DefaultCheckpointInterval},
 		{&c.RetentionInterval, DefaultRetentionInterval}, {&c.StrayAge, DefaultStrayAge},
 		{&c.CleanInterval, DefaultCleanInterval},
 	} {

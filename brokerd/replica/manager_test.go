@@ -61,7 +61,8 @@ func newTestManagerWith(t *testing.T, directories int) *testManager {
 	}
 	s.dir = s.dirs[0].Path
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: "AAAAAAAAAAAAAAAAAAAAAQ", NextMetadataOffset: 1, Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{15: 7}}.Proto(),
+		ClusterId: "AAAAAAAAAAAAAAAAAAAAAQ", NextMetadataOffset: 1,
+		Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{15: 7}}.Proto(),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +87,9 @@ func (s *testManager) start() {
 		NodeID: 1, Directories: slices.Clone(s.dirs),
 		Log:         partlog.Options{FS: s.disk, Timestamps: recordbatch.Timestamps(1 << 20)},
 		BrokerEpoch: func() int64 { return 1 }, Trusted: func() bool { return !s.untrusted.Load() },
-		Past: func() *fsm.Image { return s.past }, InventoryChanged: func() { s.notifications.Add(1) }, StrayFreeBytesMin: cmp.Or(s.strayFree, -1), Space: s.space,
+		Past: func() *fsm.Image { return s.past }, InventoryChanged: func() {
+			s.notifications.Add(1)
+		}, StrayFreeBytesMin: cmp.Or(s.strayFree, -1), Space: s.space,
 		Alter: func(context.Context, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
 			return nil, errors.New("no controller")
 		},
@@ -100,7 +103,9 @@ func (s *testManager) start() {
 			s.t.Error(err)
 		}
 	})
-	empty, err := fsm.Genesis(&metadatav1.LineageStarted{ClusterId: s.img.ClusterID(), NextMetadataOffset: 1, Lineage: s.img.Lineage().ID.Proto()})
+	empty, err := fsm.Genesis(&metadatav1.LineageStarted{
+		ClusterId: s.img.ClusterID(), NextMetadataOffset: 1, Lineage: s.img.Lineage().ID.Proto(),
+	})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -129,7 +134,9 @@ func (s *testManager) create(topic byte) fsm.PartitionID {
 	id := fsm.UUID{15: topic}
 	s.write(
 		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: topicName(topic), TopicId: id.Bytes()}}},
-		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{TopicId: id.Bytes(), Replicas: []int32{1}, Isr: []int32{1}, Leader: 1}}},
+		&metadatav1.Record{Kind: &metadatav1.Record_Partition{
+			Partition: &metadatav1.Partition{TopicId: id.Bytes(), Replicas: []int32{1}, Isr: []int32{1}, Leader: 1},
+		}},
 	)
 	return fsm.PartitionID{Topic: id}
 }
@@ -187,7 +194,8 @@ func TestADeletedReplicaIsKeptForADay(t *testing.T) {
 	if _, err := s.Append(id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrUnknownPartition) {
 		t.Fatalf("append to a deleted topic: %v", err)
 	}
-	if in, away := s.files("partitions"), s.files("stray"); len(in) != 0 || len(away) != 1 || away[0] != stray.PartitionName(id)+"@1.5" {
+	in, away := s.files("partitions"), s.files("stray")
+	if len(in) != 0 || len(away) != 1 || away[0] != stray.PartitionName(id)+"@1.5" {
 		t.Fatalf("partitions %v, stray %v", in, away)
 	}
 	if err := s.strays.purgeAt(time.Now().Add(23 * time.Hour)); err != nil || len(s.files("stray")) != 1 {

@@ -12,7 +12,9 @@ import (
 // reassign sets the replicas and the ISR of a partition. The first member of the ISR leads.
 func (s *testManager) reassign(id fsm.PartitionID, replicas []int32, isr ...int32) {
 	s.t.Helper()
-	s.change(id, &metadatav1.PartitionChange{Replicas: &metadatav1.BrokerIDs{Ids: replicas}, Isr: &metadatav1.BrokerIDs{Ids: isr}, Leader: &isr[0]})
+	s.change(id, &metadatav1.PartitionChange{
+		Replicas: &metadatav1.BrokerIDs{Ids: replicas}, Isr: &metadatav1.BrokerIDs{Ids: isr}, Leader: &isr[0],
+	})
 }
 
 // Only a stray that is certainly a spare copy is deleted early from a disk that is 80 % full.

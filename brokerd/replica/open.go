@@ -219,7 +219,8 @@ func (e *openError) Unwrap() error { return e.err }
 // unreadable reports whether err affects only one log and does not indicate a disk failure.
 func unreadable(err error) bool {
 	for _, alone := range []error{
-		partlog.ErrIdentity, partlog.ErrUnsupportedVersion, partlog.ErrCorruptBatch, fs.ErrPermission, syscall.EISDIR, syscall.ENOTDIR,
+		partlog.ErrIdentity, partlog.ErrUnsupportedVersion,
+		partlog.ErrCorruptBatch, fs.ErrPermission, syscall.EISDIR, syscall.ENOTDIR,
 		ErrNoSpace, // see unsavedTailError
 	} {
 		if errors.Is(err, alone) {

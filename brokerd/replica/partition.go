@@ -45,7 +45,8 @@ type Partition struct {
 	// report reads them, and must not wait for mu.
 	leaderHigh atomic.Int64
 	failure    atomic.Pointer[error]
-	// damage is for damaged, and watched for watchRegion. savedDamage is the last damage of saveDamage; roleLock guards it.
+	// damage is for damaged, and watched for watchRegion.
+	// savedDamage is the last damage of saveDamage; roleLock guards it.
 	damage      atomic.Pointer[partlog.Damage]
 	savedDamage *partlog.Damage
 	watched     atomic.Pointer[sentRegion]
@@ -84,7 +85,8 @@ type Partition struct {
 // have shortened the log.
 func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64) *Partition {
 	p := &Partition{
-		id: id, topic: topic, log: log, high: min(max(high, log.StartOffset()), log.EndOffset()), roleLock: make(chan struct{}, 1),
+		id: id, topic: topic, log: log, high: min(max(high, log.StartOffset()), log.EndOffset()),
+		roleLock: make(chan struct{}, 1),
 		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch, settings: new(topicconfig.Settings),
 		host: &host{requestFlush: func(*Partition) {}, flushLog: (*partlog.Log).Flush},
 	}
@@ -140,7 +142,8 @@ func (p *Partition) becomeLeader(r registration) error {
 		return p.rejectRole(err)
 	}
 	if latest, ok := p.log.LatestEpoch(); ok && r.LeaderEpoch <= latest {
-		return p.rejectRole(fmt.Errorf("cannot lead %s in epoch %d, because its log has epoch %d: %w", p.name(), r.LeaderEpoch, latest, ErrLeaderEpochNotAbove))
+		return p.rejectRole(fmt.Errorf("cannot lead %s in epoch %d, because its log has epoch %d: %w",
+			p.name(), r.LeaderEpoch, latest, ErrLeaderEpochNotAbove))
 	}
 	end := p.log.EndOffset()
 	if err := p.log.AssignEpoch(r.LeaderEpoch, end); err != nil {
@@ -181,7 +184,8 @@ func (p *Partition) becomeFollower(r registration) (newEpoch bool, err error) {
 		return false, p.rejectRole(err)
 	}
 	if latest, ok := p.log.LatestEpoch(); ok && r.LeaderEpoch < latest {
-		return false, p.rejectRole(fmt.Errorf("cannot follow %s in epoch %d, because its log has epoch %d: %w", p.name(), r.LeaderEpoch, latest, ErrLeaderEpochNotAbove))
+		return false, p.rejectRole(fmt.Errorf("cannot follow %s in epoch %d, because its log has epoch %d: %w",
+			p.name(), r.LeaderEpoch, latest, ErrLeaderEpochNotAbove))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -348,9 +352,11 @@ func (p *Partition) checkRole(currentLeaderEpoch int32) error {
 func (p *Partition) checkReplica(currentLeaderEpoch int32) error {
 	switch {
 	case currentLeaderEpoch != noEpoch && currentLeaderEpoch < p.leaderEpoch:
-		return fmt.Errorf("%s: requested leader epoch %d, current %d: %w", p.name(), currentLeaderEpoch, p.leaderEpoch, ErrFencedLeaderEpoch)
+		return fmt.Errorf("%s: requested leader epoch %d, current %d: %w",
+			p.name(), currentLeaderEpoch, p.leaderEpoch, ErrFencedLeaderEpoch)
 	case currentLeaderEpoch != noEpoch && currentLeaderEpoch > p.leaderEpoch:
-		return fmt.Errorf("%s: requested leader epoch %d, current %d: %w", p.name(), currentLeaderEpoch, p.leaderEpoch, ErrUnknownLeaderEpoch)
+		return fmt.Errorf("%s: requested leader epoch %d, current %d: %w",
+			p.name(), currentLeaderEpoch, p.leaderEpoch, ErrUnknownLeaderEpoch)
 	case p.failed != nil && !errors.Is(p.failed, ErrLeaderEpochNotAbove):
 		return p.failed
 	}
@@ -416,8 +422,8 @@ func (p *Partition) proposalPending(proposal isrProposal) bool {
 // proposalAccepted applies the ISR that the controller committed. The response and the metadata can arrive in either
 // order, so an outdated response is ignored.
 //
-// The response does not say whether the reassignment has completed, which can raise effectiveMinISR. So an adding replica
-// that has joined counts as an ordinary one until the metadata arrives.
+// The response does not say whether the reassignment has completed, which can raise effectiveMinISR. So an adding
+// replica that has joined counts as an ordinary one until the metadata arrives.
 func (p *Partition) proposalAccepted(proposal isrProposal, isr []int32, leaderEpoch, partitionEpoch int32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

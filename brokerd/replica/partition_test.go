@@ -29,9 +29,12 @@ func newTestReplica(t *testing.T) *testReplica {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &testReplica{Partition: newPartition(testPartition, "t", log, 0), t: t, now: epochZero, active: map[int32]bool{1: true, 2: true, 3: true}}
+	b := &testReplica{Partition: newPartition(testPartition,
+		"t", log, 0), t: t, now: epochZero, active: map[int32]bool{1: true, 2: true, 3: true}}
 	b.newView = func(s topicconfig.Settings) view {
-		return view{now: b.now, lag: DefaultLagMax, minISR: int(s.MinInSyncReplicas), member: func(id int32) (int64, bool) { return 10 + int64(id), b.active[id] }}
+		return view{now: b.now, lag: DefaultLagMax, minISR: int(s.MinInSyncReplicas), member: func(id int32) (int64, bool) {
+			return 10 + int64(id), b.active[id]
+		}}
 	}
 	t.Cleanup(func() {
 		if err := b.close(); err != nil {
@@ -50,7 +53,9 @@ func (b *testReplica) registration(leader, leaderEpoch int32, isr ...int32) regi
 	}
 	return registration{
 		Partition: fsm.Partition{Replicas: replicas, ISR: isr, Leader: leader, LeaderEpoch: leaderEpoch, PartitionEpoch: b.epoch},
-		settings:  &topicconfig.Settings{MaxMessageBytes: 1 << 20, MinInSyncReplicas: 1, TimestampAfterMax: time.Hour, TimestampBeforeMax: -1}, self: 1,
+		settings: &topicconfig.Settings{
+			MaxMessageBytes: 1 << 20, MinInSyncReplicas: 1, TimestampAfterMax: time.Hour, TimestampBeforeMax: -1,
+		}, self: 1,
 	}
 }
 
@@ -92,7 +97,8 @@ func (b *testReplica) mustAppend(n int) Appended {
 
 func (b *testReplica) fetchAs(follower int32, offset int64) FetchResult {
 	f := FetchPartition{ID: testPartition, Offset: offset, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}
-	res, _ := b.read(f, reader{replicaID: follower, replicaEpoch: 10 + int64(follower), firstPass: true}, readLimit{bytes: 1 << 20, atLeastOne: true})
+	res, _ := b.read(f, reader{replicaID: follower, replicaEpoch: 10 + int64(follower), firstPass: true},
+		readLimit{bytes: 1 << 20, atLeastOne: true})
 	return res
 }
 
@@ -130,7 +136,8 @@ func TestTheLogHasTheTimesOfTheRecords(t *testing.T) {
 		t.Errorf("the newest time is %d, want %d: %v", h.MaxTimestamp, epochZero.UnixMilli(), err)
 	}
 	b.now = epochZero.Add(-time.Hour - time.Millisecond)
-	if _, err := b.append(records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, recordbatch.ErrInvalidTimestamp) || len(recordbatch.Refused(err)) != 1 {
+	if _, err := b.append(records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err,
+		recordbatch.ErrInvalidTimestamp) || len(recordbatch.Refused(err)) != 1 {
 		t.Errorf("a record from the future: %v", err)
 	}
 }
@@ -147,7 +154,8 @@ func TestALeaderEpochThatTheLogHasSeenIsRefused(t *testing.T) {
 		if err := again.becomeLeader(again.registration(1, epoch, 1, 2, 3)); !errors.Is(err, ErrLeaderEpochNotAbove) {
 			t.Fatalf("I14: lead in epoch %d over a log with 5: %v", epoch, err)
 		}
-		if _, err := again.append(records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrNotLeaderOrFollower) {
+		_, err := again.append(records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1})
+		if !errors.Is(err, ErrNotLeaderOrFollower) {
 			t.Fatalf("append after a refused role: %v", err)
 		}
 	}
@@ -195,7 +203,8 @@ func TestTheISRMayShrinkAfterTheAppend(t *testing.T) {
 	if decided, err := b.replicated(a); !decided || !errors.Is(err, ErrNotEnoughReplicasAfterAppend) {
 		t.Fatalf("I13: decided %v, %v", decided, err)
 	}
-	if _, err := b.append(records(t, 0, -1, 1), AppendOptions{Acks: AcksAll, LeaderEpoch: -1}); !errors.Is(err, ErrNotEnoughReplicas) {
+	if _, err := b.append(records(t, 0, -1, 1),
+		AppendOptions{Acks: AcksAll, LeaderEpoch: -1}); !errors.Is(err, ErrNotEnoughReplicas) {
 		t.Fatalf("acks=all with an ISR of one: %v", err)
 	}
 	if _, err := b.append(records(t, 0, -1, 1), AppendOptions{Acks: AcksLeader, LeaderEpoch: -1}); err != nil {
@@ -262,15 +271,18 @@ func TestANewLeaderDoesNotKnowTheLatestOffset(t *testing.T) {
 	}
 	for _, epoch := range []int32{5, 6} {
 		b.lead(epoch, 1, 2)
-		if _, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampLatest}); !errors.Is(err, ErrOffsetNotAvailable) {
+		_, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampLatest})
+		if !errors.Is(err, ErrOffsetNotAvailable) {
 			t.Fatalf("latest offset with the high watermark below the start of epoch 5 (KIP-207): %v", err)
 		}
 	}
-	if res, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampEarliest}); err != nil || res.Offset != 0 {
+	if res, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampEarliest}); err != nil ||
+		res.Offset != 0 {
 		t.Fatalf("earliest: %+v, %v", res, err)
 	}
 	b.fetchAs(2, 3)
-	if res, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampLatest}); err != nil || res.Offset != 3 || res.LeaderEpoch != 6 {
+	if res, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampLatest}); err != nil ||
+		res.Offset != 3 || res.LeaderEpoch != 6 {
 		t.Fatalf("latest: %+v, %v", res, err)
 	}
 }
@@ -286,7 +298,8 @@ func TestALeaderThatStaysKnowsTheLatestOffset(t *testing.T) {
 		b.lead(5, 1, 2)
 		b.mustAppend(3)
 		b.lead(c.epoch, 1, 2)
-		if res, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampLatest}); !errors.Is(err, c.want) || res.Offset != 0 {
+		res, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampLatest})
+		if !errors.Is(err, c.want) || res.Offset != 0 {
 			t.Errorf("%+v: got %+v, %v", c, res, err)
 		}
 	}
@@ -318,11 +331,13 @@ func TestAFollowerIgnoresResponsesOfOtherEpochs(t *testing.T) {
 	b := newTestReplica(t)
 	b.follow(2, 4)
 	b.follow(3, 5)
-	if _, err := b.applyFetch(fetchedData{leaderEpoch: 4, records: records(t, 0, 4, 3), high: 3}); !errors.Is(err, errNotFollowing) {
+	if _, err := b.applyFetch(fetchedData{leaderEpoch: 4, records: records(t, 0, 4, 3), high: 3}); !errors.Is(err,
+		errNotFollowing) {
 		t.Fatalf("I14: response from the previous leader: %v", err)
 	}
 	b.lead(6, 1, 2)
-	if _, err := b.applyFetch(fetchedData{leaderEpoch: 5, records: records(t, 0, 5, 3), high: 3}); !errors.Is(err, errNotFollowing) {
+	if _, err := b.applyFetch(fetchedData{leaderEpoch: 5, records: records(t, 0, 5, 3), high: 3}); !errors.Is(err,
+		errNotFollowing) {
 		t.Fatalf("I14: response after the election: %v", err)
 	}
 	if b.log.EndOffset() != 0 {
@@ -349,9 +364,11 @@ func TestAFollowerRestartsAtTheLeadersStartOffset(t *testing.T) {
 	b.follow(2, 4)
 	cut, err := b.applyFetch(fetchedData{leaderEpoch: 4, outOfRange: true, logStart: 100, high: 150})
 	if err != nil || cut.to != 100 || b.log.StartOffset() != 100 || b.log.EndOffset() != 100 || b.highWatermark() != 100 {
-		t.Fatalf("%+v, %v: log %d to %d, high watermark %d", cut, err, b.log.StartOffset(), b.log.EndOffset(), b.highWatermark())
+		t.Fatalf("%+v, %v: log %d to %d, high watermark %d",
+			cut, err, b.log.StartOffset(), b.log.EndOffset(), b.highWatermark())
 	}
-	if _, err := b.applyFetch(fetchedData{leaderEpoch: 4, records: records(t, 100, 4, 5), high: 150, logStart: 103}); err != nil {
+	if _, err := b.applyFetch(fetchedData{leaderEpoch: 4, records: records(t,
+		100, 4, 5), high: 150, logStart: 103}); err != nil {
 		t.Fatal(err)
 	}
 	if b.log.StartOffset() != 103 || b.highWatermark() != 105 {

@@ -52,7 +52,8 @@ func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (Fetc
 		return res, proposal
 	}
 	info, err := p.log.ReadWith(partlog.ReadRequest{
-		Offset: f.Offset, MaxBytes: min(f.MaxBytes, limit.bytes), UpTo: upTo, MinOneBatch: limit.atLeastOne, Buffer: limit.buffer,
+		Offset: f.Offset, MaxBytes: min(f.MaxBytes, limit.bytes),
+		UpTo: upTo, MinOneBatch: limit.atLeastOne, Buffer: limit.buffer,
 		SkipEmpty:     !caller.isFollower(), // a follower's log must not have gaps
 		ListAborted:   caller.committed,
 		AllowRegion:   caller.keepRegion != nil && !res.compacted,
@@ -104,7 +105,8 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 		}
 	}
 	if start := p.log.StartOffset(); f.Offset < start || f.Offset > end {
-		return nil, 0, fmt.Errorf("%s: requested offset %d, valid range is %d to %d: %w", p.name(), f.Offset, start, end, ErrOffsetOutOfRange)
+		return nil, 0, fmt.Errorf("%s: requested offset %d, valid range is %d to %d: %w",
+			p.name(), f.Offset, start, end, ErrOffsetOutOfRange)
 	}
 	if p.maybeRedirect(f, caller, res) {
 		return nil, 0, nil
@@ -125,9 +127,11 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 		p.describe(res)
 	}
 	if d := p.damaged(); d != nil && d.Offset == res.LogStartOffset {
-		res.LogStartOffset = min(d.Offset, f.LogStartOffset) // the first segments may be lost, and the follower must keep its own
+		// The first segments may be lost, and the follower must keep its own.
+		res.LogStartOffset = min(d.Offset, f.LogStartOffset)
 	}
-	res.caughtUp = f.Offset == end && f.LogStartOffset >= res.LogStartOffset && p.leader.inISRAt(caller.replicaID, caller.replicaEpoch, end)
+	res.caughtUp = f.Offset == end && f.LogStartOffset >= res.LogStartOffset &&
+		p.leader.inISRAt(caller.replicaID, caller.replicaEpoch, end)
 	return proposal, end, nil
 }
 
@@ -153,7 +157,8 @@ func (p *Partition) describe(res *FetchResult) {
 func (p *Partition) divergence(f FetchPartition) (*EpochEnd, error) {
 	epoch, end := p.log.EndOffsetForEpoch(f.LastFetchedEpoch)
 	if epoch == partlog.NoEpoch || end == partlog.NoOffset {
-		return nil, fmt.Errorf("%s: the leader's log has no leader epoch %d: %w", p.name(), f.LastFetchedEpoch, ErrOffsetOutOfRange)
+		return nil, fmt.Errorf("%s: the leader's log has no leader epoch %d: %w",
+			p.name(), f.LastFetchedEpoch, ErrOffsetOutOfRange)
 	}
 	if epoch < f.LastFetchedEpoch || end < f.Offset {
 		return &EpochEnd{Epoch: epoch, EndOffset: end}, nil

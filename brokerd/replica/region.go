@@ -15,7 +15,8 @@ type Region struct {
 	offset, next int64
 }
 
-// Send is like partlog.Region.Send. A read error has the same effect on the log directory as in a fetch, and is ErrStorage.
+// Send is like partlog.Region.Send.
+// A read error has the same effect on the log directory as in a fetch, and is ErrStorage.
 func (r *Region) Send(socket partlog.Socket, n int) error {
 	err := r.Region.Send(socket, n)
 	if errors.Is(err, partlog.ErrStorage) {

@@ -148,18 +148,21 @@ func (r *repairs) verify(p *Partition, suspect offsetRange) {
 func (p *Partition) saveDamage(d *partlog.Damage) {
 	<-p.roleLock
 	defer func() { p.roleLock <- struct{}{} }()
-	if failed := p.failure.Load(); d == p.savedDamage || d != p.damaged() || failed != nil && errors.Is(*failed, ErrUnknownPartition) {
+	failed := p.failure.Load()
+	if d == p.savedDamage || d != p.damaged() || failed != nil && errors.Is(*failed, ErrUnknownPartition) {
 		return
 	}
 	p.savedDamage = d
-	p.dir.logger.Error("replica is damaged; check the disk", "partition", p.name(), "offset", d.Offset, "path", p.log.Dir(), "error", d.Err)
+	p.dir.logger.Error("replica is damaged; check the disk",
+		"partition", p.name(), "offset", d.Offset, "path", p.log.Dir(), "error", d.Err)
 	if err := d.Save(p.dir.fs, p.log.Dir()); err != nil {
-		p.dir.logger.Warn("cannot store the damage; after a restart, a read must find it again", "partition", p.name(), "error", err)
+		p.dir.logger.Warn("cannot store the damage; after a restart, a read must find it again",
+			"partition", p.name(), "error", err)
 	}
 }
 
-// successors returns the in-sync followers that report no damage, if this replica leads. So the leadership does not move
-// between damaged replicas.
+// successors returns the in-sync followers that report no damage, if this replica leads. So the leadership does not
+// move between damaged replicas.
 func (p *Partition) successors() []int32 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -178,8 +181,8 @@ func (r *repairs) allowed(img *fsm.Image, topic string, part *fsm.Partition) boo
 		part.MayRepair(r.controller.self, int(r.images.settingsOf(img, topic).MinInSyncReplicas))
 }
 
-// hasRoom reports whether a second copy of a log fits into d, beside the copies that are under way. A repair that filled the
-// disk could never end, and would stop the other replicas there.
+// hasRoom reports whether a second copy of a log fits into d, beside the copies that are under way. A repair that
+// filled the disk could never end, and would stop the other replicas there.
 func (r *repairs) hasRoom(d *directory, id fsm.PartitionID, bytes int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -216,8 +219,8 @@ func (r *repairs) endCopy(id fsm.PartitionID) bool {
 
 // openFollower is getOrOpen for a follower. It replaces a damaged log if that is safe.
 //
-// The metadata may be old. But a replica joins the ISR only through a fetch of this process in the current leader epoch.
-// So a replica that is not electable before its first such fetch is not electable in any newer metadata either.
+// The metadata may be old. But a replica joins the ISR only through a fetch of this process in the current leader
+// epoch. So a replica that is not electable before its first such fetch is not electable in any newer metadata either.
 func (m *Manager) openFollower(c fsm.LocalPartition, img *fsm.Image) (*Partition, error) {
 	p, err := m.opener.getOrOpen(c)
 	var d *partlog.Damage
@@ -270,7 +273,8 @@ func (m *Manager) maybeReplace(c fsm.LocalPartition, img *fsm.Image, damage *par
 	delete(m.opener.checkpointed, n.id)
 	m.repairs.beginCopy(n.id, old.SizeBytes)
 	m.counters.repairs.Add(1)
-	m.logger.Warn("damaged log moved to stray/; copying it from the leader", "topic", c.Name, "partition", c.Partition, "path", to, "error", damage)
+	m.logger.Warn("damaged log moved to stray/; copying it from the leader",
+		"topic", c.Name, "partition", c.Partition, "path", to, "error", damage)
 	return nil
 }
 

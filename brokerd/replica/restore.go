@@ -82,7 +82,8 @@ func (r *restore) watchConfirmation(img *fsm.Image) {
 	for _, d := range r.dirs.online() {
 		err := d.strays.ResetAges(img.Lineage().ID, time.Now())
 		d.staleAges.Store(err != nil)
-		logIfError(r.logger, "cannot restart the retention time of stray replicas; they do not expire until the broker restarts", err)
+		logIfError(r.logger,
+			"cannot restart the retention time of stray replicas; they do not expire until the broker restarts", err)
 	}
 }
 
@@ -96,14 +97,16 @@ func (r *restore) maybePause(p *Partition, img *fsm.Image) bool {
 	}
 	r.paused = append(r.paused, p)
 	r.logger.Warn("replica has more records than the elected leader; replication is paused until the restore is confirmed",
-		"partition", p.name(), "leader", e.Leader, "log_end_offset", p.log.EndOffset(), "leader_log_end_offset", e.LogEndOffset)
+		"partition", p.name(), "leader", e.Leader,
+		"log_end_offset", p.log.EndOffset(), "leader_log_end_offset", e.LogEndOffset)
 	return true
 }
 
 // exceeds reports whether log is longer than the elected leader's log was, and has no records from after the election.
 func exceeds(log *partlog.Log, e *fsm.RecoveryElection) bool {
 	epoch := log.LastRecordEpoch()
-	return epoch < e.LeaderEpoch && (epoch > e.LastLeaderEpoch || epoch == e.LastLeaderEpoch && log.EndOffset() > e.LogEndOffset)
+	return epoch < e.LeaderEpoch &&
+		(epoch > e.LastLeaderEpoch || epoch == e.LastLeaderEpoch && log.EndOffset() > e.LogEndOffset)
 }
 
 // resumePaused starts fetching for the followers that maybePause held back.

@@ -52,14 +52,16 @@ func (s *testManager) elect(id fsm.PartitionID, leaderEpoch int32) {
 	leader, waits, fenced, epoch := int32(1), false, false, s.img.NextOffset()
 	s.write(
 		&metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{
-			BrokerId: 1, BrokerEpoch: epoch, IncarnationId: fsm.UUID{15: 8}.Bytes(), Fenced: true, Directories: [][]byte{fsm.UUID{15: 9}.Bytes()},
+			BrokerId: 1, BrokerEpoch: epoch, IncarnationId: fsm.UUID{15: 8}.Bytes(),
+			Fenced: true, Directories: [][]byte{fsm.UUID{15: 9}.Bytes()},
 			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b1", Port: 9092}},
 		}}},
 		&metadatav1.Record{Kind: &metadatav1.Record_BrokerRegistrationChange{BrokerRegistrationChange: &metadatav1.BrokerRegistrationChange{
 			BrokerId: 1, BrokerEpoch: epoch, Fenced: &fenced,
 		}}},
 		&metadatav1.Record{Kind: &metadatav1.Record_PartitionChange{PartitionChange: &metadatav1.PartitionChange{
-			TopicId: id.Topic.Bytes(), PartitionId: id.Partition, Isr: &metadatav1.BrokerIDs{Ids: []int32{1}}, Leader: &leader, LeaderEpoch: &leaderEpoch,
+			TopicId: id.Topic.Bytes(), PartitionId: id.Partition,
+			Isr: &metadatav1.BrokerIDs{Ids: []int32{1}}, Leader: &leader, LeaderEpoch: &leaderEpoch,
 			AwaitingInventory: &waits,
 		}}},
 	)
@@ -83,14 +85,16 @@ func TestNoRoleOutlivesItsLineage(t *testing.T) {
 	p.leaderEpoch, p.partitionEpoch = 1<<20, 1<<20 // the epochs before the restore
 	p.mu.Unlock()
 	s.follow(saved)
-	if _, err := s.Append(id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrNotLeaderOrFollower) {
+	if _, err := s.Append(id, records(t, 0, -1, 1),
+		AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrNotLeaderOrFollower) {
 		t.Fatalf("append while the partition awaits inventories: %v", err)
 	}
 	if st := s.InventoryState(); st.Awaiting != 1 || st.Image != saved || st.Strays {
 		t.Fatalf("%+v", st)
 	}
 	list, err := s.Inventory(func(fsm.PartitionID) bool { return false })
-	if err != nil || len(list) != 1 || list[0].GetLogEndOffset() != 3 || list[0].GetLastLeaderEpoch() != 0 || !list[0].GetClean() || list[0].GetStray() != nil {
+	if err != nil || len(list) != 1 || list[0].GetLogEndOffset() != 3 ||
+		list[0].GetLastLeaderEpoch() != 0 || !list[0].GetClean() || list[0].GetStray() != nil {
 		t.Fatalf("inventory %v, %v", list, err)
 	}
 	s.elect(id, 1<<16+5)
@@ -143,7 +147,12 @@ func TestAConfirmationThatWasMissedCountsFromTheStart(t *testing.T) {
 	if err := os.Chtimes(filepath.Join(s.dir, "stray", s.files("stray")[0]), old, old); err != nil {
 		t.Fatal(err)
 	}
-	img, _, err := fsm.FoldBatches(s.img, []*metadatav1.Batch{{TimeMs: 1, Records: []*metadatav1.Record{{Kind: &metadatav1.Record_LineageConfirmed{LineageConfirmed: &metadatav1.LineageConfirmed{}}}}}}, 1)
+	img, _, err := fsm.FoldBatches(s.img,
+		[]*metadatav1.Batch{
+			{TimeMs: 1, Records: []*metadatav1.Record{
+				{Kind: &metadatav1.Record_LineageConfirmed{LineageConfirmed: &metadatav1.LineageConfirmed{}}},
+			}},
+		}, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,7 +188,8 @@ func TestAStrayAlwaysRecordsItsTopic(t *testing.T) {
 			id := s.create(1)
 			value := "9876543210000"
 			s.write(&metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
-				ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, ResourceName: "b", Key: "retention.ms", Value: &value,
+				ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC,
+				ResourceName: "b", Key: "retention.ms", Value: &value,
 			}}})
 			s.append(id)
 			notifications := s.notifications.Load()
@@ -189,7 +199,8 @@ func TestAStrayAlwaysRecordsItsTopic(t *testing.T) {
 				t.Fatalf("%v, %v", list, err)
 			}
 			about, log := list[0].GetStray(), list[0]
-			if about.GetTopicName() != "b" || about.GetNumPartitions() != 1 || about.GetReplicationFactor() != 1 || about.GetSizeBytes() == 0 || about.GetSinceMs() == 0 {
+			if about.GetTopicName() != "b" || about.GetNumPartitions() != 1 ||
+				about.GetReplicationFactor() != 1 || about.GetSizeBytes() == 0 || about.GetSinceMs() == 0 {
 				t.Fatalf("the stray records %v", about)
 			}
 			if c := about.GetConfigs(); len(c) != 1 || c[0].GetKey() != "retention.ms" || c[0].GetValue() != value {
@@ -215,7 +226,8 @@ func TestAnUndeletedReplicaIsRestoredBeforeItIsReported(t *testing.T) {
 	s.write(
 		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "b", TopicId: id.Topic.Bytes()}}},
 		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
-			TopicId: id.Topic.Bytes(), Replicas: []int32{1}, Leader: -1, LeaderEpoch: 70000, PartitionEpoch: 70000, AwaitingInventory: true,
+			TopicId: id.Topic.Bytes(), Replicas: []int32{1}, Leader: -1,
+			LeaderEpoch: 70000, PartitionEpoch: 70000, AwaitingInventory: true,
 		}}},
 	)
 	after := s.InventoryState()
@@ -272,7 +284,9 @@ func TestAReassignmentAfterTheSnapshotIsReported(t *testing.T) {
 	at := slices.IndexFunc(s.dirs, func(d Directory) bool { return len(list(t, filepath.Join(d.Path, stray.Dir))) > 0 })
 	s.dirs[at].Failed = errDisk
 	s.restart()
-	s.change(id, &metadatav1.PartitionChange{Replicas: &metadatav1.BrokerIDs{Ids: []int32{2, 1}}, RemovingReplicas: &metadatav1.BrokerIDs{Ids: []int32{1}}})
+	s.change(id, &metadatav1.PartitionChange{
+		Replicas: &metadatav1.BrokerIDs{Ids: []int32{2, 1}}, RemovingReplicas: &metadatav1.BrokerIDs{Ids: []int32{1}},
+	})
 	if r := reported(); !r.GetUnreadable() {
 		t.Fatalf("with the directory offline, the inventory is %v", r)
 	}
@@ -328,7 +342,8 @@ func TestNothingIsPurgedWhileAConfirmationIsApplied(t *testing.T) {
 	s.create(1)
 	s.follow(saved)
 	confirmation := &metadatav1.Record{Kind: &metadatav1.Record_LineageConfirmed{LineageConfirmed: &metadatav1.LineageConfirmed{}}}
-	confirmed, _, err := fsm.FoldBatches(s.img, []*metadatav1.Batch{{TimeMs: 1, Records: []*metadatav1.Record{confirmation}}}, 1)
+	confirmed, _, err := fsm.FoldBatches(s.img,
+		[]*metadatav1.Batch{{TimeMs: 1, Records: []*metadatav1.Record{confirmation}}}, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -364,7 +379,8 @@ func TestAConfirmationResetsTheAgesExactlyOnce(t *testing.T) {
 	s.follow(saved)
 	s.backdateStray(20 * time.Hour)
 	confirmation := &metadatav1.Record{Kind: &metadatav1.Record_LineageConfirmed{LineageConfirmed: &metadatav1.LineageConfirmed{}}}
-	confirmed, _, err := fsm.FoldBatches(s.img, []*metadatav1.Batch{{TimeMs: 1, Records: []*metadatav1.Record{confirmation}}}, 1)
+	confirmed, _, err := fsm.FoldBatches(s.img,
+		[]*metadatav1.Batch{{TimeMs: 1, Records: []*metadatav1.Record{confirmation}}}, 1)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -167,14 +167,15 @@ func (l *leader) recordFetch(f followerFetch, v view) error {
 		return fmt.Errorf("broker %d fetched without a broker epoch: %w", f.broker, ErrNotLeaderOrFollower)
 	}
 	if p.brokerEpoch > f.brokerEpoch {
-		return fmt.Errorf("broker %d fetched with stale broker epoch %d, expected at least %d: %w", f.broker, f.brokerEpoch, p.brokerEpoch, ErrNotLeaderOrFollower)
+		return fmt.Errorf("broker %d fetched with stale broker epoch %d, expected at least %d: %w",
+			f.broker, f.brokerEpoch, p.brokerEpoch, ErrNotLeaderOrFollower)
 	}
 	p.recordFetch(f, l.end, v.now)
 	return nil
 }
 
-// recordIdleFetch records a fetch that did not name the partition, because the follower's position was unchanged. It counts
-// only if the follower has all records.
+// recordIdleFetch records a fetch that did not name the partition, because the follower's position was unchanged. It
+// counts only if the follower has all records.
 func (l *leader) recordIdleFetch(id int32, at time.Time) {
 	if p, ok := l.followers[id]; ok && p.end == l.end && at.After(p.fetched) {
 		p.caughtUp, p.fetched, p.leaderEnd = later(p.caughtUp, at), at, l.end

@@ -224,7 +224,9 @@ func TestFollowerHighWatermarkFallsOnlyByTruncation(t *testing.T) {
 // The follower has left the ISR, but it was recently caught up and its broker is still active.
 func TestHighWatermarkIgnoresAReplicaInAFailedDirectory(t *testing.T) {
 	well, bad := fsm.UUID{15: 200}, fsm.UUID{15: 201}
-	l := newLeader(1, 5, committed{replicas: []int32{1, 2, 3}, isr: []int32{1, 2, 3}, directories: []fsm.UUID{well, well, bad}, partitionEpoch: 9}, 100, 80, epochZero)
+	l := newLeader(1, 5, committed{
+		replicas: []int32{1, 2, 3}, isr: []int32{1, 2, 3}, directories: []fsm.UUID{well, well, bad}, partitionEpoch: 9,
+	}, 100, 80, epochZero)
 	v, failed := at(1), false
 	v.directoryState = func(_ int32, directory fsm.UUID) (bool, bool) { return !failed || directory != bad, true }
 	mustFetch(t, l, fetchAt(2, 100), v)

@@ -44,7 +44,9 @@ func runConsumerTest(t *testing.T, test func(t *testing.T, s *consumerTest)) {
 }
 
 func (s *consumerTest) seek(partition int, offset int64) {
-	s.session.Update([]FetchPartition{{ID: s.ids[partition], Offset: offset, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}})
+	s.session.Update([]FetchPartition{
+		{ID: s.ids[partition], Offset: offset, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20},
+	})
 }
 
 // want fetches, and checks which partitions have a result.
@@ -68,8 +70,10 @@ func TestAConsumerSessionReadsOnlyChangedPartitions(t *testing.T) {
 		}
 		start := time.Now()
 		time.AfterFunc(time.Millisecond, func() { s.append(s.ids[1]) })
-		if got := s.want("new records", 1); len(got[0].Records) == 0 || time.Since(start) != time.Millisecond || len(s.session.positions) != 1 {
-			t.Fatalf("got %+v after %s and %d reads, want the records at once and one read", got, time.Since(start), len(s.session.positions))
+		got := s.want("new records", 1)
+		if len(got[0].Records) == 0 || time.Since(start) != time.Millisecond || len(s.session.positions) != 1 {
+			t.Fatalf("got %+v after %s and %d reads, want the records at once and one read",
+				got, time.Since(start), len(s.session.positions))
 		}
 		s.want("the consumer has not moved", 1)
 		s.seek(1, 3)
@@ -103,7 +107,8 @@ func TestAConsumerSessionWaitsForTheLastStableOffset(t *testing.T) {
 		s.want("the transaction is still open")
 		start := time.Now()
 		time.AfterFunc(time.Millisecond, func() {
-			if _, err := s.AppendMarker(s.ids[0], recordbatch.Marker{ProducerID: 7, CoordinatorEpoch: 3}, MarkerOptions{}); err != nil {
+			_, err := s.AppendMarker(s.ids[0], recordbatch.Marker{ProducerID: 7, CoordinatorEpoch: 3}, MarkerOptions{})
+			if err != nil {
 				t.Error(err)
 			}
 		})

@@ -40,7 +40,8 @@ func (s sessionTest) fetch(offset ...int64) []FetchResult {
 	b, _ := s.img.Broker(2)
 	req := FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MaxWait: DefaultFetchWaitMax, MinBytes: 1, MaxBytes: 1 << 20}
 	for _, end := range offset {
-		req.Partitions = append(req.Partitions, FetchPartition{ID: s.p.id, Offset: end, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
+		req.Partitions = append(req.Partitions,
+			FetchPartition{ID: s.p.id, Offset: end, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
 	}
 	s.session.Update(req.Partitions)
 	return s.session.Fetch(s.t.Context(), req)
@@ -151,7 +152,8 @@ func TestOnlyAReplicaThatMayBeTheNextLeaderHoldsAnAppend(t *testing.T) {
 		want := func(why string, want error, wait time.Duration) {
 			t.Helper()
 			begun := time.Now()
-			_, err := s.Append(s.p.id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1, AwaitRoleUntil: begun.Add(time.Second)})
+			_, err := s.Append(s.p.id, records(t, 0, -1, 1),
+				AppendOptions{LeaderEpoch: -1, AwaitRoleUntil: begun.Add(time.Second)})
 			if !errors.Is(err, want) || time.Since(begun) != wait {
 				t.Errorf("%s: got %v after %s, want %v after %s", why, err, time.Since(begun), want, wait)
 			}
@@ -178,7 +180,8 @@ func TestBusyPartitionsTakeTurnsInASession(t *testing.T) {
 		b, _ := s.img.Broker(2)
 		served := map[fsm.PartitionID]int{}
 		for range 4 {
-			for _, res := range s.session.Fetch(t.Context(), FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MinBytes: 1, MaxBytes: 1}) {
+			for _, res := range s.session.Fetch(t.Context(),
+				FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MinBytes: 1, MaxBytes: 1}) {
 				served[res.ID] += min(len(res.Records), 1)
 			}
 		}

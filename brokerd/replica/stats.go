@@ -153,7 +153,8 @@ func (p *Partition) count(s *Stats, img *fsm.Image) {
 		s.Led++
 		if len(p.leader.isr.committed) < len(p.leader.replicas) {
 			registered, _ := img.Partition(p.id)
-			if now := (fsm.Partition{Replicas: p.leader.replicas, ISR: p.leader.isr.committed, Adding: registered.Adding}); now.UnderReplicated() {
+			now := (fsm.Partition{Replicas: p.leader.replicas, ISR: p.leader.isr.committed, Adding: registered.Adding})
+			if now.UnderReplicated() {
 				s.UnderReplicated++
 			}
 		}

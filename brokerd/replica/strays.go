@@ -39,7 +39,8 @@ type strayKeeper struct {
 	losses []loss
 }
 
-// removals counts the moves to stray/ and the purges. During one, a log is neither a replica, nor a stray, nor free space.
+// removals counts the moves to stray/ and the purges.
+// During one, a log is neither a replica, nor a stray, nor free space.
 type removals struct{ begun, ended atomic.Int64 }
 
 // begin counts a removal, and returns the function that ends it.
@@ -52,21 +53,25 @@ func (r *removals) begin() (end func()) {
 // log stays in place until the next start.
 func (k *strayKeeper) put(d *directory, id fsm.PartitionID, past, img *fsm.Image) {
 	if d.err() != nil {
-		k.logger.Warn("unassigned replica left in place: its log directory is offline", "topic_id", id.Topic, "partition", id.Partition, "dir", d.Path)
+		k.logger.Warn("unassigned replica left in place: its log directory is offline",
+			"topic_id", id.Topic, "partition", id.Partition, "dir", d.Path)
 		return
 	}
 	if !k.images.trusted() {
-		k.logger.Warn("unassigned replica left in place: the metadata failed validation", "topic_id", id.Topic, "partition", id.Partition)
+		k.logger.Warn("unassigned replica left in place: the metadata failed validation",
+			"topic_id", id.Topic, "partition", id.Partition)
 		return
 	}
 	topic := stray.TopicOf(past, id)
 	if topic.Name == "" {
 		topic = stray.TopicOf(img, id)
 	}
-	to, err := d.strays.Put(id, stray.Removal{Lineage: img.Lineage().ID, Offset: img.AppliedOffset(), At: time.Now(), Topic: topic})
+	to, err := d.strays.Put(id,
+		stray.Removal{Lineage: img.Lineage().ID, Offset: img.AppliedOffset(), At: time.Now(), Topic: topic})
 	if disk.IsFull(err) && img.Confirmed() && k.freeBytesMin >= 0 {
 		// The next purge would delete the stray anyway.
-		k.logger.Warn("deleting an unassigned replica", stray.DeletionFields(d.strays.PartitionDir(id), topic.Name, id, "the disk is too full to move it to stray/")...)
+		k.logger.Warn("deleting an unassigned replica",
+			stray.DeletionFields(d.strays.PartitionDir(id), topic.Name, id, "the disk is too full to move it to stray/")...)
 		logIfError(k.logger, "cannot delete an unassigned replica", d.strays.Delete(id))
 		return
 	}
@@ -76,7 +81,8 @@ func (k *strayKeeper) put(d *directory, id fsm.PartitionID, past, img *fsm.Image
 	}
 	k.noteMoved(d, id, past, img)
 	k.purgeSoon()
-	k.logger.Info("replica moved to stray/: it is no longer assigned to this broker", "topic", topic.Name, "topic_id", id.Topic, "partition", id.Partition, "path", to, "metadata_offset", img.AppliedOffset())
+	k.logger.Info("replica moved to stray/: it is no longer assigned to this broker", "topic", topic.Name,
+		"topic_id", id.Topic, "partition", id.Partition, "path", to, "metadata_offset", img.AppliedOffset())
 }
 
 // purgeSoon makes upkeep.run check the strays now. It does not block.
@@ -127,7 +133,8 @@ func (k *strayKeeper) freeBytesMinIn(d *directory) int64 {
 	return max(k.freeBytesMin, d.space.resumeAt())
 }
 
-// awaitsCopy is stray.Policy.AwaitsCopy. It uses the newest image, because an older one can show the old log in the ISR.
+// awaitsCopy is stray.Policy.AwaitsCopy. It uses the newest image, because an older one can show the old log in the
+// ISR.
 func (k *strayKeeper) awaitsCopy(id fsm.PartitionID) (bool, error) {
 	part, _ := k.images.latest.Load().Partition(id)
 	p, err := k.partitions.get(id)
@@ -171,7 +178,8 @@ func (k *strayKeeper) noteMoved(d *directory, id fsm.PartitionID, past, img *fsm
 // isSpare reports whether all replicas of the partition are in sync, and have every committed record of the stray.
 func (s movedStray) isSpare(img *fsm.Image, id fsm.PartitionID) bool {
 	p, ok := img.Partition(id)
-	return ok && img.Lineage().ID == s.lineage && p.Leader != noLeader && !p.UnderReplicated() && p.UncleanEpoch <= s.leaderEpoch
+	return ok && img.Lineage().ID == s.lineage && p.Leader != noLeader &&
+		!p.UnderReplicated() && p.UncleanEpoch <= s.leaderEpoch
 }
 
 // purgeMoved deletes the spare strays of a directory that needs relief, and reports whether there were any.
@@ -212,8 +220,8 @@ type loss struct {
 }
 
 // passedOver reports whether c is an unclean election that did not compare the logs of all last in-sync replicas. That
-// is an election by an operator, by unclean.leader.election.enable or by unclean.recovery.timeout.ms. The elections after
-// a restore have their own report.
+// is an election by an operator, by unclean.leader.election.enable or by unclean.recovery.timeout.ms. The elections
+// after a restore have their own report.
 func passedOver(c fsm.LocalPartition, img *fsm.Image) bool {
 	old := c.Old
 	// NewLeaderEpoch does not prove an election: it is also set for a log that is opened again.

@@ -107,9 +107,11 @@ func TestAFollowerKeepsWhatItCutsOff(t *testing.T) {
 		"a clean election below the high watermark": {high: 20, response: divergesAt(10), want: "10-29 given up: true"},
 		"a cut inside a batch":                      {uncleanEpoch: 2, response: divergesAt(15), want: "10-29 given up: true"},
 		"a cut below the log start offset":          {high: 15, start: 15, response: divergesAt(5), want: "15-29 given up: true"},
-		"the leader has deleted the divergence":     {uncleanEpoch: 2, response: deletedBelow(divergesAt(20), 20), want: "0-29 given up: true"},
-		"the leader has deleted even more":          {uncleanEpoch: 2, response: outOfRange, want: "0-29 given up: true"},
-		"retention has passed the follower":         {high: 30, response: outOfRange},
+		"the leader has deleted the divergence": {
+			uncleanEpoch: 2, response: deletedBelow(divergesAt(20), 20), want: "0-29 given up: true",
+		},
+		"the leader has deleted even more":  {uncleanEpoch: 2, response: outOfRange, want: "0-29 given up: true"},
+		"retention has passed the follower": {high: 30, response: outOfRange},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, disk := divergedFollower(t, c.high, c.uncleanEpoch)
@@ -159,7 +161,8 @@ func TestOnlyUncommittedRecordsAreCutOffWithoutACopy(t *testing.T) {
 		_, err := b.applyFetch(divergesAt(10))
 		left, _ := disk.ReadDir(testTailsDir)
 		if b.log.EndOffset() != wantEnd || (err == nil) != (wantEnd == 10) || errors.Is(err, ErrStorage) || len(left) > 0 {
-			t.Fatalf("unclean epoch %d: the log ends at %d, want %d; files %q, error %v", uncleanEpoch, b.log.EndOffset(), wantEnd, left, err)
+			t.Fatalf("unclean epoch %d: the log ends at %d, want %d; files %q, error %v",
+				uncleanEpoch, b.log.EndOffset(), wantEnd, left, err)
 		}
 		disk.Hook(nil)
 		if _, err := b.applyFetch(divergesAt(10)); err != nil || b.log.EndOffset() != 10 {

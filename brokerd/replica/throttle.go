@@ -333,8 +333,8 @@ func (c *pacer) size(id copyID, now time.Time) int {
 	return int(min(bytes, fetchPartitionBytesMax)) / copyBytesMin * copyBytesMin
 }
 
-// maybeEvict frees a place for a waiting copy, and reports whether it did. It takes the place of a stalled copy, or else
-// that of the least urgent one with a higher rank. An evicted copy keeps its records. mu must be held.
+// maybeEvict frees a place for a waiting copy, and reports whether it did. It takes the place of a stalled copy, or
+// else that of the least urgent one with a higher rank. An evicted copy keeps its records. mu must be held.
 func (c *pacer) maybeEvict(waiting copyID, rank int, now time.Time) bool {
 	if now.Before(c.stalled[waiting]) {
 		rank = notUrgent

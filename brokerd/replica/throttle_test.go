@@ -34,7 +34,8 @@ func TestAFollowerThatLacksUnreplicatedRecordsStaysOutOfTheISR(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			p := s.open(id)
 			b, _ := s.img.Broker(2)
-			_, proposal := p.read(FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}, reader{replicaID: 2, replicaEpoch: b.Epoch, firstPass: true}, readLimit{})
+			_, proposal := p.read(FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1},
+				reader{replicaID: 2, replicaEpoch: b.Epoch, firstPass: true}, readLimit{})
 			if (proposal != nil) != joins {
 				t.Errorf("acks=%d: the follower at the high watermark gets the proposal %v", acks, proposal)
 			}

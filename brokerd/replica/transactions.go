@@ -9,8 +9,8 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// BeginVerification prepares the append of a transactional batch to a partition that this broker leads (KIP-890). If the
-// result is Needed, the caller asks the transaction coordinator, and passes the Confirmed result to Append.
+// BeginVerification prepares the append of a transactional batch to a partition that this broker leads (KIP-890). If
+// the result is Needed, the caller asks the transaction coordinator, and passes the Confirmed result to Append.
 //
 // Append returns partlog.ErrUnverified if the transaction has ended or the leader has changed in between, even if no
 // verification was needed. The caller then begins again.
@@ -53,7 +53,8 @@ func (p *Partition) appendMarker(marker recordbatch.Marker, o MarkerOptions) (Ap
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if o.LeaderEpoch == noEpoch && !o.Operator {
-		return Appended{}, fmt.Errorf("%s: a coordinator's marker names no leader epoch, current %d: %w", p.name(), p.leaderEpoch, ErrFencedLeaderEpoch)
+		return Appended{}, fmt.Errorf("%s: a coordinator's marker names no leader epoch, current %d: %w",
+			p.name(), p.leaderEpoch, ErrFencedLeaderEpoch)
 	}
 	if err := p.checkAppend(AppendOptions{Acks: AcksAll, LeaderEpoch: o.LeaderEpoch, Urgent: true}, p.view()); err != nil {
 		return Appended{}, err
@@ -65,8 +66,8 @@ func (p *Partition) appendMarker(marker recordbatch.Marker, o MarkerOptions) (Ap
 	return p.written(info, recordbatch.MarkerBytes, -1, err)
 }
 
-// reportLostMarker reports that the appended batch has joined a transaction of an older producer epoch. That happens only
-// if the partition or __transaction_state has lost records.
+// reportLostMarker reports that the appended batch has joined a transaction of an older producer epoch. That happens
+// only if the partition or __transaction_state has lost records.
 func (p *Partition) reportLostMarker(batch []byte, offset int64) {
 	if h, err := recordbatch.Parse(batch); err == nil {
 		p.logger.Warn("transaction has no marker; the producer's next transaction decides its records", "topic", p.topic,
@@ -129,7 +130,8 @@ func (p *Partition) unlistTransacting() {
 // lastStableOffset returns the offset at which read_committed consumers and compaction stop (I25). mu must be held.
 func (p *Partition) lastStableOffset() int64 { return p.log.LastStableOffset(p.highWatermark()) }
 
-// logStartAdvanced wakes the requests that depend on the log start offset. A fetch response carries it to the followers,
+// logStartAdvanced wakes the requests that depend on the log start offset.
+// A fetch response carries it to the followers,
 // and it can raise the last stable offset. mu must be held.
 func (p *Partition) logStartAdvanced() {
 	p.recheckPosition()

@@ -17,11 +17,17 @@ import (
 // transact appends a record to the transaction of a producer, as the group coordinator does. It returns the offset.
 func (s *testManager) transact(id fsm.PartitionID, producer int64, epoch int16) int64 {
 	s.t.Helper()
-	batch, err := recordbatch.Build([]recordbatch.Record{{Key: []byte("txn"), Value: []byte("v"), TimestampMs: time.Now().UnixMilli()}}, recordbatch.BuildOptions{
-		Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: producer, Epoch: epoch, BaseSequence: recordbatch.NoSequence},
+	batch, err := recordbatch.Build([]recordbatch.Record{
+		{Key: []byte("txn"), Value: []byte("v"), TimestampMs: time.Now().UnixMilli()},
+	}, recordbatch.BuildOptions{
+		Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{
+			ID: producer, Epoch: epoch, BaseSequence: recordbatch.NoSequence,
+		},
 	})
-	v, verifyErr := s.BeginVerification(id, partlog.TxnWrite{ProducerID: producer, ProducerEpoch: epoch, BaseSequence: recordbatch.NoSequence})
-	a, appendErr := s.Append(id, batch, AppendOptions{LeaderEpoch: -1, Origin: partlog.OriginCoordinator, Verification: v.Confirmed(0)})
+	v, verifyErr := s.BeginVerification(id,
+		partlog.TxnWrite{ProducerID: producer, ProducerEpoch: epoch, BaseSequence: recordbatch.NoSequence})
+	a, appendErr := s.Append(id, batch,
+		AppendOptions{LeaderEpoch: -1, Origin: partlog.OriginCoordinator, Verification: v.Confirmed(0)})
 	if err := errors.Join(err, verifyErr, appendErr); err != nil {
 		s.t.Fatal(err)
 	}
@@ -42,7 +48,8 @@ func (s *testManager) end(id fsm.PartitionID, producer int64, commit bool) {
 	s.t.Helper()
 	part, _ := s.img.Partition(id)
 	from := partlog.MarkerSource{PrepareOffset: s.open(id).log.EndOffset()}
-	a, err := s.AppendMarker(id, recordbatch.Marker{ProducerID: producer, Commit: commit}, MarkerOptions{part.LeaderEpoch, from})
+	a, err := s.AppendMarker(id, recordbatch.Marker{ProducerID: producer, Commit: commit},
+		MarkerOptions{part.LeaderEpoch, from})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -58,7 +65,8 @@ func (s *testManager) replicate(id fsm.PartitionID) {
 func committedFetch(offset int64, ids ...fsm.PartitionID) FetchRequest {
 	req := FetchRequest{ReplicaID: ConsumerReplicaID, ReadCommitted: true, MinBytes: 1, MaxBytes: 1 << 20}
 	for _, id := range ids {
-		req.Partitions = append(req.Partitions, FetchPartition{ID: id, Offset: offset, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
+		req.Partitions = append(req.Partitions,
+			FetchPartition{ID: id, Offset: offset, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
 	}
 	return req
 }
@@ -93,7 +101,8 @@ func TestReadCommittedStopsAtTheLastStableOffset(t *testing.T) {
 		}
 		for timestamp, want := range map[int64][2]int64{TimestampLatest: {4, 2}, TimestampMax: {2, -1}, begun: {2, -1}} {
 			for i, committed := range []bool{false, true} {
-				got, err := s.ListOffset(id, ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: timestamp, ReadCommitted: committed})
+				got, err := s.ListOffset(id,
+					ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: timestamp, ReadCommitted: committed})
 				if err != nil || got.Offset != want[i] {
 					t.Errorf("timestamp %d, read_committed %t: offset %d, want %d: %v", timestamp, committed, got.Offset, want[i], err)
 				}
@@ -102,7 +111,8 @@ func TestReadCommittedStopsAtTheLastStableOffset(t *testing.T) {
 		waiting := committedFetch(2, id)
 		waiting.MaxWait = time.Minute
 		time.AfterFunc(time.Second, func() { s.replicate(id) })
-		if got := summary(s.Fetch(t.Context(), waiting)[0]); got != "[2 3 4] [{7 2}] 5 <nil>" || time.Now().UnixMilli() != begun+1000 {
+		if got := summary(s.Fetch(t.Context(), waiting)[0]); got != "[2 3 4] [{7 2}] 5 <nil>" ||
+			time.Now().UnixMilli() != begun+1000 {
 			t.Errorf("a waiting fetch returns %s after %d ms", got, time.Now().UnixMilli()-begun)
 		}
 		waiting.ReadCommitted = false
@@ -126,7 +136,8 @@ func TestDeletingIntoAnOpenTransactionWakesItsConsumers(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		if res := s.Fetch(t.Context(), req)[0]; !errors.Is(res.Err, ErrOffsetOutOfRange) || res.LastStableOffset != 1 || time.Since(begun) != time.Second {
+		res := s.Fetch(t.Context(), req)[0]
+		if !errors.Is(res.Err, ErrOffsetOutOfRange) || res.LastStableOffset != 1 || time.Since(begun) != time.Second {
 			t.Errorf("got %s after %s", summary(res), time.Since(begun))
 		}
 	})
@@ -215,7 +226,8 @@ func TestALeaderReportsItsOpenTransactions(t *testing.T) {
 		check := func(lostMarkers int64) {
 			t.Helper()
 			open, stats := s.OpenTransactions(), s.Stats()
-			if len(open) != 2 || open[0] != (OpenTransactions{old, "c", 2, oldest}) || open[1].ID != young || s.open(plain).listed {
+			if len(open) != 2 || open[0] != (OpenTransactions{old, "c", 2, oldest}) ||
+				open[1].ID != young || s.open(plain).listed {
 				t.Fatalf("got %+v", open)
 			}
 			if stats.OpenTransactions != 3 || stats.OldestTransaction != time.Minute || stats.LostMarkers != lostMarkers {
@@ -241,7 +253,9 @@ func TestAMarkerIsKeptWhileAReplicaIsAway(t *testing.T) {
 	s, away := newTestManager(t), newTestReplica(t)
 	id := s.replicated(1)
 	s.change(id, &metadatav1.PartitionChange{Replicas: &metadatav1.BrokerIDs{Ids: []int32{1, 2}}})
-	for key, value := range map[string]string{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0", "min.insync.replicas": "1"} {
+	for key, value := range map[string]string{
+		"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0", "min.insync.replicas": "1",
+	} {
 		s.set(fsm.TopicResource("b"), key, value)
 	}
 	leader := &testReplica{Partition: s.open(id)}

@@ -62,7 +62,8 @@ func (p *Partition) restartAt(offset int64) error {
 	from, to := p.log.StartOffset(), p.log.EndOffset()
 	switch err := p.log.TruncateFullyAndStartAt(offset); {
 	case !errors.Is(err, partlog.ErrStorage) && (errors.Is(err, partlog.ErrNoSpace) || disk.IsOutOfFiles(err)):
-		return fmt.Errorf("reset the log of %s to offset %d: %w", p.name(), offset, p.dir.noteFull(err)) // it has no files yet
+		// It has no files yet.
+		return fmt.Errorf("reset the log of %s to offset %d: %w", p.name(), offset, p.dir.noteFull(err))
 	case err != nil:
 		return fmt.Errorf("reset the log of %s to offset %d: %w: %w", p.name(), offset, ErrStorage, err)
 	}

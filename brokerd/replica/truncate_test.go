@@ -57,7 +57,8 @@ func TestTruncationEndsAtTheCommonPrefix(t *testing.T) {
 			if epoch == last && end >= int64(len(follower)) {
 				break
 			}
-			follower = follower[:truncationPoint(EpochEnd{Epoch: epoch, EndOffset: end}, modelLog(follower).endOffsetFor, int64(len(follower)))]
+			follower = follower[:truncationPoint(EpochEnd{Epoch: epoch, EndOffset: end},
+				modelLog(follower).endOffsetFor, int64(len(follower)))]
 		}
 		if !slices.Equal(follower, common) && !slices.Equal(follower, leader[:len(follower)]) {
 			t.Fatalf("I17: follower keeps %v, leader has %v", follower, leader)

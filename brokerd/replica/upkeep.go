@@ -21,8 +21,9 @@ const strayInterval = 10 * time.Minute
 // reclaimInterval is how often retention runs in a directory that is short of space.
 const reclaimInterval = 2 * time.Second
 
-// LagChecks is the number of checks of the followers in each replica.lag.time.max.ms. Kafka has 2. But an idle partition
-// drops a lost follower only at the first check after a write, and a transaction writes to several partitions in turn.
+// LagChecks is the number of checks of the followers in each replica.lag.time.max.ms. Kafka has 2. But an idle
+// partition drops a lost follower only at the first check after a write, and a transaction writes to several partitions
+// in turn.
 const LagChecks = 6
 
 // upkeep does the periodic work on the replicas, on one goroutine.
@@ -92,7 +93,8 @@ func (u *upkeep) shrinkAll() {
 		case proposal.offersLeadership:
 			offers++
 		default:
-			u.logger.Info("followers are lagging; requesting a smaller ISR", "partition", p.name(), "new_isr_size", len(proposal.isr))
+			u.logger.Info("followers are lagging; requesting a smaller ISR",
+				"partition", p.name(), "new_isr_size", len(proposal.isr))
 		}
 		u.proposer.propose(p, proposal)
 	}
@@ -180,6 +182,7 @@ func (p *Partition) logDeleted(from, to int64, rule string) {
 
 // logBlocked logs that a timestamp in the future keeps retention.ms from deleting anything.
 func (p *Partition) logBlocked(timestamp time.Time, end int64) {
-	p.dir.warnings.Warn("retention waits for a record with a timestamp in the future", "partition", p.name(), "timestamp", timestamp.UTC().Format(time.RFC3339),
+	p.dir.warnings.Warn("retention waits for a record with a timestamp in the future",
+		"partition", p.name(), "timestamp", timestamp.UTC().Format(time.RFC3339),
 		"fix", fmt.Sprintf("if that time is wrong, set retention.bytes, or delete the records with `skiff topic trim %s --partition %d --before %d`", p.topic, p.id.Partition, end))
 }

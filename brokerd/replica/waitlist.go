@@ -70,8 +70,8 @@ func (l *waitList) unsubscribe(e *sessionEntry) {
 	*list = slices.DeleteFunc(*list, func(other *sessionEntry) bool { return other == e })
 }
 
-// wake signals the waiters that wait for ev. A follower's session is notified of every event. A new high watermark wakes
-// it only if the follower serves consumers, and otherwise travels with the next response.
+// wake signals the waiters that wait for ev. A follower's session is notified of every event. A new high watermark
+// wakes it only if the follower serves consumers, and otherwise travels with the next response.
 func (l *waitList) wake(ev event) {
 	for _, e := range l.followers {
 		e.notify(ev == logChanged || ev == highWatermarkMoved && e.session.servesConsumers.Load())

@@ -108,7 +108,8 @@ func (s *jaasScanner) entry() (JAAS, error) {
 	if !ok {
 		return JAAS{}, s.want("the name of a login module")
 	}
-	if flag, _ := s.text(); !slices.Contains([]string{"required", "requisite", "sufficient", "optional"}, strings.ToLower(flag)) {
+	flag, _ := s.text()
+	if !slices.Contains([]string{"required", "requisite", "sufficient", "optional"}, strings.ToLower(flag)) {
 		return JAAS{}, s.want(`"required" after the login module`)
 	}
 	j := JAAS{Module: module, Options: map[string]string{}}

@@ -49,7 +49,8 @@ func FuzzJAAS(f *testing.F) {
 		for key, value := range parsed.Options {
 			written += ` "` + escape(key) + `"="` + escape(value) + `"`
 		}
-		if again, err := ParseJAAS(written + ";"); err != nil || again.Module != parsed.Module || !maps.Equal(again.Options, parsed.Options) {
+		if again, err := ParseJAAS(written + ";"); err != nil ||
+			again.Module != parsed.Module || !maps.Equal(again.Options, parsed.Options) {
 			t.Errorf("%s reads back as %q, %v", written, again.Options, err)
 		}
 	})

@@ -69,7 +69,8 @@ func newKeySet(config OAuthConfig, logger hclog.Logger) *keySet {
 		// A redirect could lead from https to http.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	return &keySet{config: config, client: client, logger: logger, limited: loglimit.New(logger, time.Minute), wake: make(chan struct{}, 1), fetching: make(chan struct{})}
+	return &keySet{config: config, client: client, logger: logger, limited: loglimit.New(logger,
+		time.Minute), wake: make(chan struct{}, 1), fetching: make(chan struct{})}
 }
 
 // run fetches the keys until ctx is done.
@@ -235,8 +236,8 @@ const rsaBitsMin = 2048
 // coordinateBytes has the length of x and y on each curve.
 var coordinateBytes = map[string]int{"P-256": 32, "P-384": 48, "P-521": 66}
 
-// publishedKey has the members of a JSON Web Key that verification needs. As in Kafka, the others may be wrong: providers
-// publish thumbprints in hex, and "RSA" as the algorithm.
+// publishedKey has the members of a JSON Web Key that verification needs. As in Kafka, the others may be wrong:
+// providers publish thumbprints in hex, and "RSA" as the algorithm.
 type publishedKey struct {
 	ID         string   `json:"kid"`
 	Type       string   `json:"kty"`
@@ -252,7 +253,8 @@ type publishedKey struct {
 
 // signs reports whether the provider may sign with the key. Key sets also have keys for encryption.
 func (k *publishedKey) signs() bool {
-	return cmp.Or(k.Use, "sig") == "sig" && (len(k.Operations) == 0 || slices.Contains(k.Operations, "verify") || slices.Contains(k.Operations, "sign"))
+	return cmp.Or(k.Use, "sig") == "sig" &&
+		(len(k.Operations) == 0 || slices.Contains(k.Operations, "verify") || slices.Contains(k.Operations, "sign"))
 }
 
 // parse returns the key, or why it cannot verify tokens.

@@ -70,8 +70,8 @@ func (e *oauthExchange) Step(ctx context.Context, _ *fsm.Image, message string) 
 	return "", login, nil
 }
 
-// Rejected returns why an unfinished exchange is going to fail, or nil. Some clients disconnect when they see the status
-// of OAUTHBEARER, so Step never gets to return the reason.
+// Rejected returns why an unfinished exchange is going to fail, or nil. Some clients disconnect when they see the
+// status of OAUTHBEARER, so Step never gets to return the reason.
 func Rejected(e Exchange) error {
 	if oauth, ok := e.(*oauthExchange); ok {
 		return oauth.rejected

@@ -22,7 +22,8 @@ import (
 
 func oauthConfig() OAuthConfig {
 	return OAuthConfig{
-		KeysURL: &url.URL{Scheme: "https", Host: "provider"}, Refresh: time.Hour, RetryMin: time.Second, RetryMax: 10 * time.Second,
+		KeysURL: &url.URL{Scheme: "https", Host: "provider"},
+		Refresh: time.Hour, RetryMin: time.Second, RetryMax: 10 * time.Second,
 		Audiences: []string{"skiff"}, Issuer: "provider", ClockSkew: 30 * time.Second, SubjectClaim: "sub",
 	}
 }
@@ -77,7 +78,8 @@ func oauthLogin(t *testing.T, server *Server, token string) (*Login, error) {
 
 func TestHostileTokensAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		server, key := NewServer(Config{Mechanisms: []string{OAuthBearer}, OAuth: oauthConfig()}, hclog.NewNullLogger()), newKey("k")
+		server, key := NewServer(Config{Mechanisms: []string{OAuthBearer}, OAuth: oauthConfig()},
+			hclog.NewNullLogger()), newKey("k")
 		p := newProvider(server, key)
 		go server.Run(t.Context())
 		synctest.Wait()
@@ -86,13 +88,16 @@ func TestHostileTokensAreRejected(t *testing.T) {
 			claims[claim] = value
 			return sign(key, claims)
 		}
-		if login, err := oauthLogin(t, server, with("exp", time.Now().Unix()-10)); principalOf(login) != "User:ann" || time.Until(login.Expires) != 20*time.Second {
+		if login, err := oauthLogin(t, server, with("exp", time.Now().Unix()-10)); principalOf(login) != "User:ann" ||
+			time.Until(login.Expires) != 20*time.Second {
 			t.Fatalf("a token within the clock skew: %v, %v", login, err)
 		}
 		raw := base64.RawURLEncoding.EncodeToString
 		for name, token := range map[string]string{
-			"alg none":        raw([]byte(`{"alg":"none","kid":"k"}`)) + "." + raw(must(json.Marshal(validClaims()))) + ".",
-			"HS256":           sign(jose.JSONWebKey{KeyID: "k", Algorithm: "HS256", Key: []byte(key.Public().Key.(ed25519.PublicKey))}, validClaims()),
+			"alg none": raw([]byte(`{"alg":"none","kid":"k"}`)) + "." + raw(must(json.Marshal(validClaims()))) + ".",
+			"HS256": sign(jose.JSONWebKey{
+				KeyID: "k", Algorithm: "HS256", Key: []byte(key.Public().Key.(ed25519.PublicKey)),
+			}, validClaims()),
 			"forged":          sign(newKey("k"), validClaims()),
 			"unknown key":     sign(newKey("other"), validClaims()),
 			"key id of 1 MiB": sign(newKey(strings.Repeat("k", 1<<20)), validClaims()),
@@ -151,7 +156,8 @@ func TestAForgedKeyIDDoesNotFailLoginsWithANewKey(t *testing.T) {
 		}
 		p.key.Store(&added)
 		for i, want := range []error{ErrUnavailable, nil} {
-			if _, err := oauthLogin(t, server, sign(added, validClaims())); !errors.Is(err, want) || int(p.fetches.Load()) != 2+i {
+			_, err := oauthLogin(t, server, sign(added, validClaims()))
+			if !errors.Is(err, want) || int(p.fetches.Load()) != 2+i {
 				t.Errorf("got %v after %d fetches, want %v after %d", err, p.fetches.Load(), want, 2+i)
 			}
 			time.Sleep(unknownKeyInterval)

@@ -82,7 +82,8 @@ func (e *scramExchange) first(img *fsm.Image, message string) (string, error) {
 	if e.credential, _, err = e.lookup(img); err != nil {
 		return "", err
 	}
-	reply := fmt.Sprintf("r=%s%s,s=%s,i=%d", e.clientNonce, e.serverNonce, encode([]byte(e.credential.Salt)), e.credential.Iterations)
+	reply := fmt.Sprintf("r=%s%s,s=%s,i=%d",
+		e.clientNonce, e.serverNonce, encode([]byte(e.credential.Salt)), e.credential.Iterations)
 	e.transcript = bare + "," + reply + ","
 	return reply, nil
 }
@@ -146,7 +147,8 @@ func (e *scramExchange) lookup(img *fsm.Image) (fsm.ScramCredential, *Login, err
 			return credential, &Login{Principal: token.Owner, Expires: expires, TokenID: token.ID}, nil
 		}
 	}
-	return fsm.ScramCredential{}, nil, fmt.Errorf("delegation token %s was created before skiff.version 2 and cannot log in", token.ID)
+	return fsm.ScramCredential{}, nil, fmt.Errorf(
+		"delegation token %s was created before skiff.version 2 and cannot log in", token.ID)
 }
 
 func encode(b []byte) string { return base64.StdEncoding.EncodeToString(b) }

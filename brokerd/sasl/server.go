@@ -70,8 +70,8 @@ func (s *Server) Run(ctx context.Context) {
 	}
 }
 
-// SigningKeys reports whether the server needs signing keys and has never had any. It also returns the error of the last
-// fetch. s may be nil.
+// SigningKeys reports whether the server needs signing keys and has never had any. It also returns the error of the
+// last fetch. s may be nil.
 func (s *Server) SigningKeys() (missing bool, failure error) {
 	if s == nil || !slices.Contains(s.config.Mechanisms, OAuthBearer) {
 		return false, nil

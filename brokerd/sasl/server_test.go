@@ -86,10 +86,12 @@ func rfcExchange() *scramExchange {
 
 func TestScramExampleOfTheRFC(t *testing.T) {
 	img, e := imageOf(t, userRecord("user")), rfcExchange()
-	if reply, login, err := e.Step(t.Context(), img, rfcFirst); reply != "r="+rfcNonce+",s="+rfcSalt+",i=4096" || login != nil {
+	if reply, login, err := e.Step(t.Context(), img, rfcFirst); reply != "r="+rfcNonce+",s="+rfcSalt+",i=4096" ||
+		login != nil {
 		t.Fatalf("first step: %q, %v, %v", reply, login, err)
 	}
-	if reply, login, err := e.Step(t.Context(), img, rfcFinal); reply != "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=" || login.Principal != "User:user" {
+	if reply, login, err := e.Step(t.Context(), img,
+		rfcFinal); reply != "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=" || login.Principal != "User:user" {
 		t.Fatalf("final step: %q, %v, %v", reply, login, err)
 	}
 }
@@ -120,7 +122,8 @@ func principalOf(login *Login) string {
 func TestScramMessages(t *testing.T) {
 	old := tokenRecord("old", time.Hour)
 	old.GetDelegationToken().Credentials = nil
-	img := imageOf(t, userRecord("user"), userRecord("a=b"), userRecord("a,b"), tokenRecord("token", time.Hour), tokenRecord("expired", -time.Hour), old)
+	img := imageOf(t, userRecord("user"), userRecord("a=b"), userRecord("a,b"),
+		tokenRecord("token", time.Hour), tokenRecord("expired", -time.Hour), old)
 	for name, c := range map[string]struct{ header, bare, final, want string }{
 		"escaped equals sign":       {"n,,", "n=a=3Db,r=x", "", "User:a=b"},
 		"escaped comma":             {"n,a=a=2Cb,", "n=a=2Cb,r=x", "", "User:a,b"},
@@ -140,7 +143,8 @@ func TestScramMessages(t *testing.T) {
 		"expired token":             {"n,,", "n=expired,r=x,tokenauth=true", "", ""},
 		"token without credentials": {"n,,", "n=old,r=x,tokenauth=true", "", ""},
 	} {
-		if login, err := scramLogin(t, img, c.header, c.bare, c.final); principalOf(login) != c.want || (err == nil) != (c.want != "") {
+		login, err := scramLogin(t, img, c.header, c.bare, c.final)
+		if principalOf(login) != c.want || (err == nil) != (c.want != "") {
 			t.Errorf("%s: got %v, %v; want %q", name, login, err, c.want)
 		}
 	}
@@ -150,7 +154,8 @@ func TestCredentialChangesDuringAndAfterALogin(t *testing.T) {
 	before := imageOf(t, userRecord("user"), tokenRecord("token", time.Hour))
 	rotated := userRecord("user")
 	rotated.GetUserScramCredential().Salt = []byte("new")
-	changed, removed := imageOf(t, rotated, tokenRecord("token", 2*time.Hour)), imageOf(t, tokenRecord("token", time.Minute))
+	changed, removed := imageOf(t, rotated,
+		tokenRecord("token", 2*time.Hour)), imageOf(t, tokenRecord("token", time.Minute))
 	for img, want := range map[*fsm.Image]error{changed: ErrUnavailable, removed: errUnknownUser} {
 		e := rfcExchange()
 		must(e.first(before, rfcFirst))
@@ -160,17 +165,21 @@ func TestCredentialChangesDuringAndAfterALogin(t *testing.T) {
 	}
 	for _, bare := range []string{"n=user,r=x", "n=token,r=x,tokenauth=true"} {
 		login := must(scramLogin(t, before, "n,,", bare, ""))
-		if login.Revoked(before) || login.Revoked(changed) || !login.Revoked(removed) || !login.Revoked(imageOf(t, userRecord("other"))) {
+		if login.Revoked(before) || login.Revoked(changed) ||
+			!login.Revoked(removed) || !login.Revoked(imageOf(t, userRecord("other"))) {
 			t.Errorf("%s: only a removal or an earlier expiry must revoke the login", bare)
 		}
 	}
 }
 
 func TestPlainMessages(t *testing.T) {
-	server := NewServer(Config{Mechanisms: []string{Plain}, Passwords: map[string]fsm.Secret{"ann": "pencil", "empty": ""}}, hclog.NewNullLogger())
+	server := NewServer(Config{
+		Mechanisms: []string{Plain}, Passwords: map[string]fsm.Secret{"ann": "pencil", "empty": ""},
+	}, hclog.NewNullLogger())
 	for message, want := range map[string]string{
 		"|ann|pencil": "User:ann", "ann|ann|pencil": "User:ann",
-		"admin|ann|pencil": "", "|ann|pencils": "", "|pencil|ann": "", "|empty|": "", "|ann|pencil|": "", "ann|pencil": "", "": "",
+		"admin|ann|pencil": "", "|ann|pencils": "", "|pencil|ann": "",
+		"|empty|": "", "|ann|pencil|": "", "ann|pencil": "", "": "",
 	} {
 		_, login, err := server.Start(Plain).Step(t.Context(), nil, strings.ReplaceAll(message, "|", "\x00"))
 		if principalOf(login) != want || want == "" && strings.Contains(err.Error(), "pencil") {
@@ -190,7 +199,8 @@ func FuzzExchange(f *testing.F) {
 	f.Add(bearer(sign(newKey("k"), validClaims())), "\x01")
 	img := imageOf(f, userRecord("user"), tokenRecord("token", 24*time.Hour))
 	server := NewServer(Config{
-		Mechanisms: []string{Plain, ScramSHA256, OAuthBearer}, Passwords: map[string]fsm.Secret{"user": fsm.Secret(saltedPencil())}, OAuth: oauthConfig(),
+		Mechanisms: []string{Plain, ScramSHA256, OAuthBearer},
+		Passwords:  map[string]fsm.Secret{"user": fsm.Secret(saltedPencil())}, OAuth: oauthConfig(),
 	}, hclog.NewNullLogger())
 	newProvider(server, newKey("k"))
 	go server.Run(f.Context())

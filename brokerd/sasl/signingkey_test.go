@@ -40,14 +40,16 @@ func TestKeysAreReadLenientlyAndSkippedOnesAreLogged(t *testing.T) {
 	var log bytes.Buffer
 	config := oauthConfig()
 	config.KeysURL = &url.URL{Scheme: "file", Path: path}
-	server := NewServer(Config{Mechanisms: []string{OAuthBearer}, OAuth: config}, hclog.New(&hclog.LoggerOptions{Output: &log}))
+	server := NewServer(Config{Mechanisms: []string{OAuthBearer}, OAuth: config},
+		hclog.New(&hclog.LoggerOptions{Output: &log}))
 	for range 2 {
 		if err := server.keys.refresh(t.Context()); err != nil || len(server.keys.keys) != 3 {
 			t.Fatalf("%d keys: %v\n%s", len(server.keys.keys), err, &log)
 		}
 	}
 	for _, key := range []jose.JSONWebKey{
-		{KeyID: "padded", Algorithm: "RS256", Key: rsaKey}, {KeyID: "labels", Algorithm: "RS512", Key: rsaKey}, {KeyID: "sign byte", Algorithm: "ES256", Key: ecKey},
+		{KeyID: "padded", Algorithm: "RS256", Key: rsaKey}, {KeyID: "labels", Algorithm: "RS512", Key: rsaKey},
+		{KeyID: "sign byte", Algorithm: "ES256", Key: ecKey},
 	} {
 		if login, err := oauthLogin(t, server, sign(key, validClaims())); principalOf(login) != "User:ann" {
 			t.Errorf("key %s: %v", key.KeyID, err)

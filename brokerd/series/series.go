@@ -24,7 +24,8 @@ const (
 
 // Limits bounds the series of one metric.
 type Limits struct {
-	// Topics is the number of topics that have their own series. For lag it counts pairs of group and topic. Default 1,000.
+	// Topics is the number of topics that have their own series. For lag it counts pairs of group and topic.
+	// Default 1,000.
 	Topics int
 	// Partitions is the number of partitions that have their own series. Default 2,000; negative means none.
 	Partitions int
@@ -96,7 +97,8 @@ const labelBytesMax = 255
 // whole scrape.
 func Label(name string) string {
 	const mark = "…"
-	if len(name) <= labelBytesMax && utf8.ValidString(name) && !strings.Contains(name, mark) && !strings.ContainsFunc(name, unicode.IsControl) {
+	if len(name) <= labelBytesMax && utf8.ValidString(name) &&
+		!strings.Contains(name, mark) && !strings.ContainsFunc(name, unicode.IsControl) {
 		return name
 	}
 	hash := sha256.Sum256([]byte(name))

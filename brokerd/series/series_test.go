@@ -14,9 +14,15 @@ func TestTopicsKeepTheirSeries(t *testing.T) {
 		topics topics
 		want   map[string]Detail
 	}{
-		{topics{{"a", 6, false}, {"b", 6, false}, {"c", 4, false}, {"d", 1, false}}, map[string]Detail{"a": ByPartition, "b": ByTopic, "c": ByPartition}},
-		{topics{{"new", 1, false}, {"b", 6, false}, {"c", 4, false}, {"a", 6, false}}, map[string]Detail{"a": ByPartition, "b": ByTopic, "c": ByPartition}},
-		{topics{{"a", 6, true}, {"new", 1, false}, {"b", 6, false}, {"c", 4, false}}, map[string]Detail{"b": ByPartition, "c": ByPartition, "new": ByTopic}},
+		{topics{
+			{"a", 6, false}, {"b", 6, false}, {"c", 4, false}, {"d", 1, false},
+		}, map[string]Detail{"a": ByPartition, "b": ByTopic, "c": ByPartition}},
+		{topics{
+			{"new", 1, false}, {"b", 6, false}, {"c", 4, false}, {"a", 6, false},
+		}, map[string]Detail{"a": ByPartition, "b": ByTopic, "c": ByPartition}},
+		{topics{
+			{"a", 6, true}, {"new", 1, false}, {"b", 6, false}, {"c", 4, false},
+		}, map[string]Detail{"b": ByPartition, "c": ByPartition, "new": ByTopic}},
 		{topics{{"a", 6, true}, {"c", 11, false}}, map[string]Detail{"a": ByPartition, "c": ByTopic}},
 	} {
 		if got := c.Choose(step.topics); !maps.Equal(got, step.want) {

@@ -51,13 +51,15 @@ func (s *Shard) load() machine.Machine {
 // read replays the log from its start offset to the high watermark, including open transactions. After a write with an
 // unknown outcome it waits for that write, which would otherwise commit without the machine having seen it.
 func (s *Shard) read(l *Loader) error {
-	start, err := s.cfg.Replicas.ListOffset(s.id, replica.ListOffsetQuery{CurrentLeaderEpoch: s.leaderEpoch, Timestamp: replica.TimestampEarliest})
+	start, err := s.cfg.Replicas.ListOffset(s.id,
+		replica.ListOffsetQuery{CurrentLeaderEpoch: s.leaderEpoch, Timestamp: replica.TimestampEarliest})
 	if err != nil {
 		return fmt.Errorf("get the log start offset: %w", err)
 	}
 	l.Next = start.Offset
 	for s.life.Err() == nil {
-		end, err := s.cfg.Replicas.ListOffset(s.id, replica.ListOffsetQuery{CurrentLeaderEpoch: s.leaderEpoch, Timestamp: replica.TimestampLatest})
+		end, err := s.cfg.Replicas.ListOffset(s.id,
+			replica.ListOffsetQuery{CurrentLeaderEpoch: s.leaderEpoch, Timestamp: replica.TimestampLatest})
 		if err != nil && !errors.Is(err, replica.ErrOffsetNotAvailable) {
 			return fmt.Errorf("get the high watermark: %w", err)
 		}

@@ -64,7 +64,8 @@ func (r *Round) appendBatch(log Appender, now time.Time, writes []*machine.Write
 	b := batch{writes: writes}
 	if txn := writes[0].Transaction; txn != nil && txn.Marker {
 		m := recordbatch.Marker{ProducerID: txn.ProducerID, ProducerEpoch: txn.ProducerEpoch, CoordinatorEpoch: txn.CoordinatorEpoch, Commit: txn.Commit}
-		b.appended, b.err = log.AppendMarker(r.id, m, replica.MarkerOptions{LeaderEpoch: r.leaderEpoch, MarkerSource: txn.Source})
+		b.appended, b.err = log.AppendMarker(r.id, m,
+			replica.MarkerOptions{LeaderEpoch: r.leaderEpoch, MarkerSource: txn.Source})
 	} else {
 		b.appended, b.err = r.appendRecords(log, now, writes)
 	}

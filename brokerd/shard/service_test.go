@@ -30,7 +30,9 @@ func (*sleeper) Handle(_ time.Time, c *machine.Call) machine.Effects {
 
 func (s *sleeper) CompleteJob(_ time.Time, j machine.Job) machine.Effects {
 	s.jobs++
-	return machine.Effects{Replies: []machine.Reply{{To: j.(*machine.Call), Response: &kmsg.InitProducerIDResponse{ProducerID: int64(s.images)}}}}
+	return machine.Effects{Replies: []machine.Reply{
+		{To: j.(*machine.Call), Response: &kmsg.InitProducerIDResponse{ProducerID: int64(s.images)}},
+	}}
 }
 
 func TestJobsRunBesideTheMachineAndEndWithIt(t *testing.T) {
@@ -57,7 +59,8 @@ func TestJobsRunBesideTheMachineAndEndWithIt(t *testing.T) {
 		go submit()
 		go submit()
 		if a, b := <-responses, <-responses; a.ProducerID != 1 || b.ProducerID != 1 || time.Since(begun) != time.Minute {
-			t.Errorf("two jobs took %s and saw %d and %d images, want a minute and one image", time.Since(begun), a.ProducerID, b.ProducerID)
+			t.Errorf("two jobs took %s and saw %d and %d images, want a minute and one image",
+				time.Since(begun), a.ProducerID, b.ProducerID)
 		}
 		go submit()
 		synctest.Wait()

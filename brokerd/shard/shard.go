@@ -40,7 +40,8 @@ type Shard struct {
 
 func newShard(set *Set, id fsm.PartitionID, leaderEpoch int32) *Shard {
 	s := &Shard{
-		cfg: &set.cfg, id: id, leaderEpoch: leaderEpoch, started: time.Now(), image: &set.image, imageChanged: make(chan struct{}, 1),
+		cfg: &set.cfg, id: id, leaderEpoch: leaderEpoch, started: time.Now(),
+		image: &set.image, imageChanged: make(chan struct{}, 1),
 		logger: set.cfg.Logger.With("topic", set.cfg.Topic, "partition", id.Partition, "leader_epoch", leaderEpoch),
 	}
 	s.life, s.resign = context.WithCancel(context.Background())

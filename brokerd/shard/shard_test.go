@@ -40,7 +40,9 @@ func (c *counter) CompleteWrite(_ time.Time, _ *machine.Write, o machine.Outcome
 	if o.InLog {
 		c.records++
 	}
-	return machine.Effects{Replies: []machine.Reply{{To: c.waiting, Response: &kmsg.InitProducerIDResponse{ProducerID: int64(c.records)}}}}
+	return machine.Effects{
+		Replies: []machine.Reply{{To: c.waiting, Response: &kmsg.InitProducerIDResponse{ProducerID: int64(c.records)}}},
+	}
 }
 
 // shortLog is a partition with one record in each batch. It replicates at once.
@@ -87,7 +89,8 @@ func TestAnyMachineKeepsItsStateAcrossLeaderEpochs(t *testing.T) {
 			if set.Find("even") != nil {
 				t.Fatal("found a shard for a partition that another broker leads")
 			}
-			resp := set.Find("odd").Submit(t.Context(), machine.Call{Request: &kmsg.InitProducerIDRequest{}}).(*kmsg.InitProducerIDResponse)
+			resp := set.Find("odd").Submit(t.Context(),
+				machine.Call{Request: &kmsg.InitProducerIDRequest{}}).(*kmsg.InitProducerIDResponse)
 			if resp.ErrorCode != 0 || resp.ProducerID != int64(epoch) {
 				t.Fatalf("leader epoch %d: error code %d and %d records, want 0 and %[1]d", epoch, resp.ErrorCode, resp.ProducerID)
 			}

@@ -79,7 +79,8 @@ type info struct {
 
 func (i info) encode() ([]byte, error) {
 	j := infoJSON{
-		TopicID: i.name.ID.Topic.String(), Partition: i.name.ID.Partition, Lineage: i.name.Lineage, LineageUUID: i.lineage.String(),
+		TopicID: i.name.ID.Topic.String(), Partition: i.name.ID.Partition,
+		Lineage: i.name.Lineage, LineageUUID: i.lineage.String(),
 		Offset: i.name.Offset, SinceMs: i.since.UnixMilli(),
 		Topic: i.topic.Name, Partitions: i.topic.Partitions, ReplicationFactor: i.topic.ReplicationFactor,
 	}
@@ -121,8 +122,10 @@ func (j infoJSON) info() (info, error) {
 		return info{}, fmt.Errorf("lineage uuid: %w", err)
 	}
 	i := info{
-		name: Name{ID: fsm.PartitionID{Topic: topic, Partition: j.Partition}, Lineage: j.Lineage, Offset: j.Offset}, lineage: lineage,
-		since: time.UnixMilli(j.SinceMs), topic: Topic{Name: j.Topic, Partitions: j.Partitions, ReplicationFactor: j.ReplicationFactor},
+		name:    Name{ID: fsm.PartitionID{Topic: topic, Partition: j.Partition}, Lineage: j.Lineage, Offset: j.Offset},
+		lineage: lineage,
+		since:   time.UnixMilli(j.SinceMs),
+		topic:   Topic{Name: j.Topic, Partitions: j.Partitions, ReplicationFactor: j.ReplicationFactor},
 	}
 	for _, c := range j.Configs {
 		i.topic.Configs = append(i.topic.Configs, fsm.ConfigEntry{Key: c.Key, Value: c.Value})
@@ -133,7 +136,8 @@ func (j infoJSON) info() (info, error) {
 // check validates the fields, because they are used to recreate a deleted topic.
 func (i info) check() error {
 	if i.name.ID.Partition < 0 || i.topic.Partitions < 0 || i.topic.ReplicationFactor < 0 {
-		return fmt.Errorf("invalid partition %d, partition count %d or replication factor %d", i.name.ID.Partition, i.topic.Partitions, i.topic.ReplicationFactor)
+		return fmt.Errorf("invalid partition %d, partition count %d or replication factor %d",
+			i.name.ID.Partition, i.topic.Partitions, i.topic.ReplicationFactor)
 	}
 	if i.topic.Name == "" {
 		return nil

@@ -32,7 +32,8 @@ type Policy struct {
 	AwaitsCopy func(fsm.PartitionID) (bool, error)
 }
 
-// Purge deletes the tails and the strays that p selects, oldest first. It also completes deletions that a crash interrupted.
+// Purge deletes the tails and the strays that p selects, oldest first.
+// It also completes deletions that a crash interrupted.
 func (s *Store) Purge(p Policy) error {
 	if err := s.finishPurges(); err != nil {
 		return err

@@ -69,7 +69,8 @@ type operations struct {
 }
 
 var onDisk = operations{
-	writeFile: disk.WriteFileAtomic, chtimes: os.Chtimes, rename: os.Rename, syncDir: disk.SyncDir, remove: os.Remove, removeAll: os.RemoveAll,
+	writeFile: disk.WriteFileAtomic, chtimes: os.Chtimes, rename: os.Rename,
+	syncDir: disk.SyncDir, remove: os.Remove, removeAll: os.RemoveAll,
 }
 
 // Store manages the strays of one log directory.

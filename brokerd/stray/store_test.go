@@ -20,8 +20,10 @@ import (
 var (
 	testID      = fsm.PartitionID{Topic: fsm.UUID{15: 7}, Partition: 3}
 	testLineage = fsm.LineageID{Number: 2, UUID: fsm.UUID{15: 9}}
-	testTopic   = Topic{Name: "orders", Partitions: 12, ReplicationFactor: 3, Configs: []fsm.ConfigEntry{{Key: "retention.ms", Value: "1"}, {Key: "segment.bytes", Value: "2"}}}
-	testTime    = time.UnixMilli(1_700_000_000_123)
+	testTopic   = Topic{Name: "orders", Partitions: 12, ReplicationFactor: 3, Configs: []fsm.ConfigEntry{
+		{Key: "retention.ms", Value: "1"}, {Key: "segment.bytes", Value: "2"},
+	}}
+	testTime = time.UnixMilli(1_700_000_000_123)
 )
 
 func taken(offset int64) Removal {
@@ -66,7 +68,8 @@ func TestAStrayKeepsWhatWasKnownOfItsTopic(t *testing.T) {
 	}
 	for range 2 { // first from disk, then from the cache
 		l := list(t, open(t, dir))
-		if len(l) != 1 || !reflect.DeepEqual(l[0].Topic, testTopic) || !l[0].Since.Equal(testTime) || !l[0].Counted.Equal(testTime) {
+		if len(l) != 1 || !reflect.DeepEqual(l[0].Topic, testTopic) ||
+			!l[0].Since.Equal(testTime) || !l[0].Counted.Equal(testTime) {
 			t.Fatalf("%+v", l)
 		}
 	}
@@ -95,7 +98,8 @@ func TestAnInterruptedDeleteLeavesALogWithoutAGap(t *testing.T) {
 		err := s.Delete(testID)
 		names, listErr := vfs.OSFS{}.ReadDir(dir)
 		slices.Sort(names)
-		if done := removed == len(segments); (err == nil) != done || (listErr != nil) != done || !slices.Equal(names, segments[:len(segments)-removed]) {
+		done := removed == len(segments)
+		if (err == nil) != done || (listErr != nil) != done || !slices.Equal(names, segments[:len(segments)-removed]) {
 			t.Fatalf("after %d removals: files %q, %v, %v", removed, names, err, listErr)
 		}
 	}
@@ -181,7 +185,10 @@ func TestPurgeTakesTheOldestFirst(t *testing.T) {
 		return parts
 	}
 	free := int64(10)
-	policy := Policy{Now: testTime.Add(10 * time.Hour), Age: 9 * time.Hour, FreeBytesMin: 11, Free: func() (int64, error) { free++; return free - 1, nil }}
+	policy := Policy{Now: testTime.Add(10 * time.Hour), Age: 9 * time.Hour, FreeBytesMin: 11, Free: func() (int64, error) {
+		free++
+		return free - 1, nil
+	}}
 	if err := s.Purge(policy); err != nil || !slices.Equal(left(), []int32{2}) {
 		// Strays 0 and 1 have expired. Stray 3 has the lowest offset, and purging it frees enough space.
 		t.Fatalf("left %v, %v", left(), err)
@@ -372,18 +379,23 @@ func TestAStraysLogTellsWhereItEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err := s.Inspect(list(t, s)[0].Name)
-	if err != nil || got.StartOffset != 40 || got.EndOffset != 40 || !got.Clean || got.TopicID != testID.Topic || got.Partition != testID.Partition {
+	if err != nil || got.StartOffset != 40 || got.EndOffset != 40 || !got.Clean ||
+		got.TopicID != testID.Topic || got.Partition != testID.Partition {
 		t.Fatalf("%+v, %v", got, err)
 	}
 }
 
 func TestNamesReadBack(t *testing.T) {
-	for _, n := range []Name{{ID: testID, Lineage: 1, Offset: 5}, {ID: fsm.PartitionID{Topic: fsm.UUID{0xfb, 0xff}}, Lineage: 1<<64 - 1, Offset: 1<<63 - 1}} {
+	for _, n := range []Name{{ID: testID, Lineage: 1, Offset: 5}, {
+		ID: fsm.PartitionID{Topic: fsm.UUID{0xfb, 0xff}}, Lineage: 1<<64 - 1, Offset: 1<<63 - 1,
+	}} {
 		if got, err := ParseName(n.String()); err != nil || got != n {
 			t.Fatalf("%s reads back as %+v, %v", n, got, err)
 		}
 	}
-	for _, bad := range []string{"", "x", PartitionName(testID), PartitionName(testID) + "@1", PartitionName(testID) + "@1.", PartitionName(testID) + "@-1.2", testID.Topic.String() + "-@1.2", testID.Topic.String() + "--1@1.2", PartitionName(testID) + "@1.2.purge"} {
+	for _, bad := range []string{"", "x", PartitionName(testID), PartitionName(testID) + "@1", PartitionName(testID) +
+		"@1.", PartitionName(testID) + "@-1.2", testID.Topic.String() + "-@1.2",
+		testID.Topic.String() + "--1@1.2", PartitionName(testID) + "@1.2.purge"} {
 		if n, err := ParseName(bad); err == nil {
 			t.Fatalf("%q was read as %+v", bad, n)
 		}

@@ -269,8 +269,8 @@ func (s *Store) RemoveTail(t Tail) error {
 	return nil
 }
 
-// purgeTails deletes the tails that p selects. Lack of space is no reason to delete records that were given up or cut by
-// recovery, because the tail may be their only copy.
+// purgeTails deletes the tails that p selects. Lack of space is no reason to delete records that were given up or cut
+// by recovery, because the tail may be their only copy.
 func (s *Store) purgeTails(p Policy) error {
 	unfinished, err := listTails(vfs.OSFS{}, s.path(""), unfinishedSuffix)
 	if err != nil {
@@ -307,7 +307,8 @@ func (s *Store) purgeTail(p Policy, t Tail) error {
 	if err := s.RemoveTail(t); err != nil {
 		return err
 	}
-	s.logger.Info("truncated records deleted", "partition", logName(t.Topic, t.ID), "first_offset", t.First, "last_offset", t.Last,
+	s.logger.Info("truncated records deleted",
+		"partition", logName(t.Topic, t.ID), "first_offset", t.First, "last_offset", t.Last,
 		"rule", why, "path", t.Path, "given_up", t.GivenUp)
 	return nil
 }

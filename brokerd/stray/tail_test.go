@@ -53,13 +53,16 @@ func TestRecordsThatWereGivenUpStayForADayEvenOnAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	cut := time.Unix(1e9, 0)
-	givenUp, uncommitted, unfinished := saveTail(t, s.path(""), true, cut), saveTail(t, s.path(""), false, cut), s.path("x"+unfinishedSuffix)
+	givenUp, uncommitted, unfinished := saveTail(t, s.path(""), true,
+		cut), saveTail(t, s.path(""), false, cut), s.path("x"+unfinishedSuffix)
 	if err := errors.Join(os.WriteFile(unfinished, nil, 0o600), os.Chtimes(unfinished, cut, cut)); err != nil {
 		t.Fatal(err)
 	}
 	purge := func(after time.Duration, free int64, want ...string) {
 		t.Helper()
-		if err := s.Purge(Policy{Now: cut.Add(after), Age: 24 * time.Hour, FreeBytesMin: 10, Free: func() (int64, error) { return free, nil }}); err != nil {
+		if err := s.Purge(Policy{
+			Now: cut.Add(after), Age: 24 * time.Hour, FreeBytesMin: 10, Free: func() (int64, error) { return free, nil },
+		}); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := filepath.Glob(s.path("*")); err != nil || !slices.Equal(got, want) {

@@ -67,7 +67,8 @@ func New(cfg Config) *Coordinator {
 	c.budget = newBudget(cmp.Or(cfg.BytesMax, defaultBytes), c.log)
 	c.senders = shard.NewSenders(cmp.Or(cfg.BytesMax, defaultBytes))
 	c.shards = shard.NewSet(shard.Config{
-		Topic: fsm.TransactionsTopic, PartitionOf: group.PartitionOf, NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
+		Topic: fsm.TransactionsTopic, PartitionOf: group.PartitionOf,
+		NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
 		NewMachine: c.newMachine, RunJob: c.runJob, Refuse: state.Refuse,
 		WhileLoading: func(req kmsg.Request) kmsg.Response { return state.Refuse(req, kerr.CoordinatorLoadInProgress) },
 	})
@@ -91,7 +92,8 @@ func (c *Coordinator) runJob(ctx context.Context, j machine.Job) {
 		}
 	case *state.MarkersJob:
 		if job.TimedOut {
-			c.log.Warn("aborting a transaction after its timeout", "transactional_id", job.TransactionalID, "producer_id", job.ProducerID)
+			c.log.Warn("aborting a transaction after its timeout",
+				"transactional_id", job.TransactionalID, "producer_id", job.ProducerID)
 		}
 		switch job.Err = c.cfg.SendMarkers(ctx, job.Decision); {
 		case job.Err == nil && job.Commit:
@@ -130,11 +132,12 @@ func (c *Coordinator) Handle(ctx context.Context, id string, call machine.Call) 
 
 // Verify answers a partition leader. It blocks like Handle.
 func (c *Coordinator) Verify(ctx context.Context, v state.Verification) state.Verdict {
-	return c.Handle(ctx, v.TransactionalID, machine.Call{Request: &state.VerifyRequest{Verification: v}}).(*state.VerifyResponse).Verdict
+	return c.Handle(ctx, v.TransactionalID,
+		machine.Call{Request: &state.VerifyRequest{Verification: v}}).(*state.VerifyResponse).Verdict
 }
 
-// List lists the ids that this broker coordinates and that are visible to the client. The pattern never runs on a hidden
-// id, because a slow pattern would reveal the id by the time that it takes.
+// List lists the ids that this broker coordinates and that are visible to the client. The pattern never runs on a
+// hidden id, because a slow pattern would reveal the id by the time that it takes.
 func (c *Coordinator) List(ctx context.Context, req *kmsg.ListTransactionsRequest, visible func(id string) bool) *kmsg.ListTransactionsResponse {
 	all := req.ResponseKind().(*kmsg.ListTransactionsResponse)
 	matches, err := compilePattern(req.TransactionalIDPattern)

@@ -15,10 +15,13 @@ import (
 func TestListValidatesItsFilters(t *testing.T) {
 	c := New(Config{Logger: hclog.NewNullLogger()})
 	for pattern, valid := range map[string]bool{
-		"": true, "(": false, "app-.*": true, strings.Repeat("x", 9<<10): false, "(?i)[" + strings.Repeat("B-\U0001e942", 169) + "]": false,
+		"": true, "(": false, "app-.*": true, strings.Repeat("x", 9<<10): false,
+		"(?i)[" + strings.Repeat("B-\U0001e942", 169) + "]": false,
 	} {
-		resp := c.List(t.Context(), &kmsg.ListTransactionsRequest{TransactionalIDPattern: &pattern, StateFilters: []string{"Dead", "Open"}}, nil)
-		if valid != (resp.ErrorCode != kerr.InvalidRegularExpression.Code) || valid && !slices.Equal(resp.UnknownStateFilters, []string{"Open"}) {
+		resp := c.List(t.Context(),
+			&kmsg.ListTransactionsRequest{TransactionalIDPattern: &pattern, StateFilters: []string{"Dead", "Open"}}, nil)
+		if valid != (resp.ErrorCode != kerr.InvalidRegularExpression.Code) ||
+			valid && !slices.Equal(resp.UnknownStateFilters, []string{"Open"}) {
 			t.Errorf("%.10q: %+v", pattern, resp)
 		}
 	}

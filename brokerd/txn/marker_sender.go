@@ -80,7 +80,8 @@ func NewMarkerSender(peers Peers, local *MarkerWriter) *MarkerSender {
 	return s
 }
 
-// Apply passes a new image. Call it before [Coordinator.Apply]. Otherwise a new topic could look deleted, and get no marker.
+// Apply passes a new image. Call it before [Coordinator.Apply].
+// Otherwise a new topic could look deleted, and get no marker.
 func (s *MarkerSender) Apply(img *fsm.Image) {
 	if old := s.view.Swap(&view{img: img, replaced: make(chan struct{})}); old != nil {
 		close(old.replaced)
@@ -105,7 +106,8 @@ func (s *MarkerSender) Send(ctx context.Context, d state.Decision) error {
 			return nil
 		}
 		if t := targets[0]; pause == markerPauseMax {
-			s.log.Warn("cannot write a transaction marker; retrying", "topic", t.topic, "partition", t.id.Partition, "broker", t.leader,
+			s.log.Warn("cannot write a transaction marker; retrying",
+				"topic", t.topic, "partition", t.id.Partition, "broker", t.leader,
 				"producer_id", d.ProducerID, "error", t.err)
 		}
 		if _, ok := awaitUnlessMoved(ctx, s, v, targets, time.After(pause)); ok {
@@ -119,8 +121,8 @@ func (s *MarkerSender) Send(ctx context.Context, d state.Decision) error {
 	}
 }
 
-// locate looks up the leaders and sorts the targets by them. It drops the partitions that no longer exist. An unconfirmed
-// restore keeps them, because the operator can still choose a snapshot that has them (I22).
+// locate looks up the leaders and sorts the targets by them. It drops the partitions that no longer exist. An
+// unconfirmed restore keeps them, because the operator can still choose a snapshot that has them (I22).
 func (s *MarkerSender) locate(img *fsm.Image, d *state.Decision, targets []target) []target {
 	kept := targets[:0]
 	for _, t := range targets {
@@ -130,7 +132,8 @@ func (s *MarkerSender) locate(img *fsm.Image, d *state.Decision, targets []targe
 			kept = append(kept, t)
 			continue
 		}
-		s.outbox.peers.Logger.Info("transaction ends without a marker in a deleted partition", "topic_id", t.id.Topic, "partition", t.id.Partition,
+		s.outbox.peers.Logger.Info("transaction ends without a marker in a deleted partition",
+			"topic_id", t.id.Topic, "partition", t.id.Partition,
 			"producer_id", d.ProducerID, "commit", d.Commit)
 	}
 	slices.SortStableFunc(kept, func(a, b target) int { return cmp.Compare(a.leader, b.leader) })
@@ -145,10 +148,12 @@ func leaderOf(img *fsm.Image, id fsm.PartitionID) (leader, leaderEpoch int32, ex
 	return -1, -1, false
 }
 
-// isDone reports whether an attempt has finished a target. A partition with a higher producer epoch never accepts the marker.
+// isDone reports whether an attempt has finished a target.
+// A partition with a higher producer epoch never accepts the marker.
 func (s *MarkerSender) isDone(d *state.Decision, t target) bool {
 	if errors.Is(t.err, kerr.InvalidProducerEpoch) || errors.Is(t.err, partlog.ErrInvalidProducerEpoch) {
-		s.log.Warn("transaction marker skipped: the partition has a later producer epoch", "topic", t.topic, "partition", t.id.Partition,
+		s.log.Warn("transaction marker skipped: the partition has a later producer epoch",
+			"topic", t.topic, "partition", t.id.Partition,
 			"producer_id", d.ProducerID, "producer_epoch", d.ProducerEpoch, "commit", d.Commit)
 		return true
 	}
@@ -191,8 +196,8 @@ func (s *MarkerSender) attempt(ctx context.Context, v *view, d *state.Decision, 
 	}
 }
 
-// awaitUnlessMoved receives from c. It returns false if ctx ends first, or if an image after v gives an unfinished target
-// another leader.
+// awaitUnlessMoved receives from c. It returns false if ctx ends first, or if an image after v gives an unfinished
+// target another leader.
 func awaitUnlessMoved[T any](ctx context.Context, s *MarkerSender, v *view, targets []target, c <-chan T) (received T, ok bool) {
 	for {
 		select {
@@ -233,7 +238,8 @@ func (s *MarkerSender) writeLocal(ctx context.Context, d *state.Decision, target
 // encodeMarker keeps the order of the targets. It also returns an upper bound of the encoded size.
 func encodeMarker(d *state.Decision, targets []target) (_ markerRequest, bytes int) {
 	req := markerRequest{
-		ProducerID: d.ProducerID, ProducerEpoch: d.ProducerEpoch, Committed: d.Commit, CoordinatorEpoch: d.CoordinatorEpoch, TransactionVersion: 1,
+		ProducerID: d.ProducerID, ProducerEpoch: d.ProducerEpoch, Committed: d.Commit,
+		CoordinatorEpoch: d.CoordinatorEpoch, TransactionVersion: 1,
 	}
 	if d.TV2 {
 		req.TransactionVersion = 2

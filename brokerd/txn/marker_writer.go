@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// markerWait bounds the wait for replication, so that one slow partition does not hold up a connection. The coordinator
-	// then repeats the marker, which writes nothing.
+	// markerWait bounds the wait for replication, so that one slow partition does not hold up a connection. The
+	// coordinator then repeats the marker, which writes nothing.
 	markerWait = time.Second
 	// groupMarkersMax bounds the goroutines that one request uses for markers in __consumer_offsets.
 	groupMarkersMax = requestBytesMax / entryBytes

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// requestBytesMax bounds the entries that share a request. The receiver reads a request of this size without waiting for
-	// its memory budget. A larger entry is sent alone.
+	// requestBytesMax bounds the entries that share a request. The receiver reads a request of this size without
+	// waiting for its memory budget. A larger entry is sent alone.
 	requestBytesMax = 60 << 10
 	// entryBytes and partitionBytes are upper bounds for an entry and a partition in a request, without their names.
 	entryBytes, partitionBytes = 64, 40
@@ -53,8 +53,8 @@ type entry[Q, A any] struct {
 	err       error
 }
 
-// outbox sends entries to other brokers. An entry leaves at once if its broker has a free connection. Otherwise it shares
-// the next request with the entries that wait with it. Connections are opened when they are needed.
+// outbox sends entries to other brokers. An entry leaves at once if its broker has a free connection. Otherwise it
+// shares the next request with the entries that wait with it. Connections are opened when they are needed.
 //
 // An entry can arrive twice, and after later ones.
 type outbox[Q, A any] struct {
@@ -189,8 +189,8 @@ func (o *outbox[Q, A]) exchange(conn *wire.Conn, requests []Q) ([]A, error) {
 	return responses, err
 }
 
-// Connect connects to a broker. It looks up the address each time, because a restarted broker may have a new one. purpose
-// ends the client id.
+// Connect connects to a broker. It looks up the address each time, because a restarted broker may have a new one.
+// purpose ends the client id.
 func (p Peers) Connect(ctx context.Context, broker int32, purpose string) (*wire.Conn, error) {
 	b, ok := p.Image().Broker(broker)
 	if !ok {

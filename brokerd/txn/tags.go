@@ -8,8 +8,8 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// The private tagged fields of requests between brokers. docs/internals/formats/broker-requests.md describes them. Kafka
-// numbers its own from 0.
+// The private tagged fields of requests between brokers. docs/internals/formats/broker-requests.md describes them.
+// Kafka numbers its own from 0.
 const (
 	// tagTopicID is on each topic. A topic that was created again has the same name, and is not part of the transaction.
 	tagTopicID uint32 = 20000 + iota

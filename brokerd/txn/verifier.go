@@ -20,8 +20,9 @@ const (
 	// verifierConnections bounds the connections to each coordinator. There are several, because a verification usually
 	// waits for a write, and often for the markers of the previous transaction.
 	verifierConnections = 8
-	// verifyWait is how long a coordinator may delay its response. The verifier then asks again for the transactions that are
-	// still waiting. Otherwise one transaction with an offline partition would make all others in its request time out.
+	// verifyWait is how long a coordinator may delay its response. The verifier then asks again for the transactions
+	// that are still waiting.
+	// Otherwise one transaction with an offline partition would make all others in its request time out.
 	verifyWait = 100 * time.Millisecond
 	// verificationsMax bounds the transactions in a request, because each takes a goroutine of the receiver.
 	verificationsMax = requestBytesMax / entryBytes

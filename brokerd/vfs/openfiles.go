@@ -12,8 +12,8 @@ import (
 // index at once.
 const minOpenFiles = 8
 
-// regionsPart is the fraction (1/n) of a budget that limits its open regions (I20). Each holds a file open for as long as
-// its consumer does not read.
+// regionsPart is the fraction (1/n) of a budget that limits its open regions (I20). Each holds a file open for as long
+// as its consumer does not read.
 const regionsPart = 2
 
 // FileBudget limits the number of open files of all logs that share it. Kafka keeps every segment open and needs a very

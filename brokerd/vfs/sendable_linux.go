@@ -14,12 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sentAttribute is the extended attribute with a file's mark: 8 bytes of bootTag, and the position in 8 bytes. An attribute
-// belongs to the inode, like the pages that it protects, and survives the process without an fsync.
+// sentAttribute is the extended attribute with a file's mark: 8 bytes of bootTag, and the position in 8 bytes. An
+// attribute belongs to the inode, like the pages that it protects, and survives the process without an fsync.
 const sentAttribute = "user.skiff.sent"
 
-// bootTag identifies this run of the kernel. The marks of earlier runs have expired, because no socket survives a restart.
-// Without that rule, recovery would copy each segment whose end a power cut has torn.
+// bootTag identifies this run of the kernel. The marks of earlier runs have expired, because no socket survives a
+// restart. Without that rule, recovery would copy each segment whose end a power cut has torn.
 var bootTag = sync.OnceValue(func() []byte {
 	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without an id, marks never expire, which is safe
 	sum := sha256.Sum256(id)
@@ -48,7 +48,8 @@ func (f osFile) MarkSent(mark int64) error {
 	return f.control("fsetxattr", func(fd int) error { return unix.Fsetxattr(fd, sentAttribute, value, 0) })
 }
 
-// SendTo implements SendableFile. Package net also uses sendfile(2), but only at the file offset, which all readers share.
+// SendTo implements SendableFile. Package net also uses sendfile(2), but only at the file offset, which all readers
+// share.
 func (f osFile) SendTo(socket syscall.RawConn, position int64, n int) (sent int, err error) {
 	waitErr := socket.Write(func(out uintptr) (done bool) {
 		for err = nil; sent < n && err == nil; {

@@ -87,7 +87,8 @@ func groups(k tool) {
 
 func watchEndsOnInterrupt(k tool) {
 	k.t.Helper()
-	watch := harness.StartProcess(k.t, exec.Command(harness.Binary(k.t), "group", "describe", "readers", "--watch", "--bootstrap-server", k.c.BootstrapServers()[0]), "")
+	watch := harness.StartProcess(k.t, exec.Command(harness.Binary(k.t),
+		"group", "describe", "readers", "--watch", "--bootstrap-server", k.c.BootstrapServers()[0]), "")
 	watch.AwaitLine(k.t, "9 records")
 	if code := watch.Stop(k.t, os.Interrupt); code != 0 {
 		k.t.Errorf("--watch exits with %d on Ctrl-C:\n%s", code, watch.Output())
@@ -97,7 +98,8 @@ func watchEndsOnInterrupt(k tool) {
 // consumerGroup describes, resets and deletes a group of KIP-848.
 func consumerGroup(k tool) {
 	k.t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(k.c.BootstrapServers()...), kgo.ConsumerGroup("modern"), kgo.ServerSideBalancer(),
+	client, err := kgo.NewClient(kgo.SeedBrokers(k.c.BootstrapServers()...),
+		kgo.ConsumerGroup("modern"), kgo.ServerSideBalancer(),
 		kgo.ConsumeTopics("read"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
 	if err != nil {
 		k.t.Fatal(err)
@@ -109,7 +111,8 @@ func consumerGroup(k tool) {
 	member, epoch := client.GroupMetadata()
 	shows := func(want string, args ...string) {
 		k.t.Helper()
-		if out, err := k.c.Skiff(append([]string{"group"}, args...)...); err != nil || !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+		out, err := k.c.Skiff(append([]string{"group"}, args...)...)
+		if err != nil || !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
 			k.t.Errorf("%q: want %q, got %v\n%s", args, want, err, out)
 		}
 	}

@@ -154,7 +154,8 @@ func readsOwnWrites(k tool) {
 			var created, set []struct{ Configs map[string]string }
 			name, retention := fmt.Sprintf("new-%d-%d", len(at), i), fmt.Sprint(1000+i)
 			k.c.Pause(behind.Name)
-			k.runJSON(&created, "topic", "create", name, "--config", "retention.ms="+retention, "--bootstrap-server", first.Addresses[0])
+			k.runJSON(&created, "topic", "create", name,
+				"--config", "retention.ms="+retention, "--bootstrap-server", first.Addresses[0])
 			awake := make(chan error, 1)
 			go func() {
 				_, err := k.c.Skiff("node", "resume", behind.Name)
@@ -192,7 +193,8 @@ func quotas(k tool) {
 	var all, hers, none []quota
 	k.runJSON(&all, "quota", "list")
 	k.runJSON(&hers, "quota", "list", "user", "alice")
-	if len(all) != 2 || len(hers) != 1 || len(hers[0].Entity) != 2 || hers[0].Key != "controller_mutation_rate" || hers[0].Value != 2.5 {
+	if len(all) != 2 || len(hers) != 1 || len(hers[0].Entity) != 2 ||
+		hers[0].Key != "controller_mutation_rate" || hers[0].Value != 2.5 {
 		k.t.Errorf("all %+v, hers %+v", all, hers)
 	}
 	k.fails("1", "for user alice; expected one of", "quota", "set", "user", "alice", "speed=1")
@@ -299,7 +301,8 @@ func quorum(k tool) {
 	if again.Changed || again.ClusterID == "" {
 		k.t.Errorf("init of what is initialised: %+v", again)
 	}
-	k.fails("78", "is initialised with voters", "quorum", "init", "--voters", strings.Join(voters[:2], ","), "--timeout", "20s")
+	k.fails("78", "is initialised with voters",
+		"quorum", "init", "--voters", strings.Join(voters[:2], ","), "--timeout", "20s")
 	k.c.Kill("c3")
 	k.fails("10", "the quorum is not healthy", "quorum", "status")
 	restartQuorumNode(k, "c3")
@@ -342,7 +345,8 @@ func logs(k tool) {
 				k.t.Errorf("%s: the log does not show %q:\n%s", node, want, out)
 			}
 		}
-		if out, err := k.c.Skiff("log", "dump", node, "--topic", "orders"); err != nil || !strings.Contains(out, "orders") || strings.Contains(out, "broker_unfenced") {
+		if out, err := k.c.Skiff("log", "dump", node, "--topic", "orders"); err != nil ||
+			!strings.Contains(out, "orders") || strings.Contains(out, "broker_unfenced") {
 			k.t.Errorf("%s: of the topic alone: %v\n%s", node, err, out)
 		}
 	}

@@ -45,7 +45,8 @@ func snapshots(k tool, archive string) {
 		Brokers   []struct{ ID int32 }
 	}
 	k.runJSON(&inspected, "snapshot", "inspect", file("live"), "--topics", "--brokers")
-	if inspected.ClusterID != live.ClusterID || inspected.Digest != live.Digest || len(inspected.Topics) != 0 || len(inspected.Brokers) != 3 {
+	if inspected.ClusterID != live.ClusterID || inspected.Digest != live.Digest ||
+		len(inspected.Topics) != 0 || len(inspected.Brokers) != 3 {
 		k.t.Errorf("inspected %+v", inspected)
 	}
 	if out, err := k.c.Skiff("snapshot", "diff", file("live"), "--live"); err != nil {
@@ -79,7 +80,8 @@ func disks(k tool, file func(string) string) {
 	k.fails("1", "a running node is using", "snapshot", "save", file("c1"), "--data-dir", filepath.Join(k.c.Dir(), "c1"))
 	k.c.StopNode("c1")
 	k.runJSON(&stored, "snapshot", "save", file("c1"), "--data-dir", filepath.Join(k.c.Dir(), "c1"))
-	if stored.MetadataOffset < live.MetadataOffset || stored.KnownCommitted > stored.MetadataOffset || stored.KnownCommitted < live.MetadataOffset-10 {
+	if stored.MetadataOffset < live.MetadataOffset || stored.KnownCommitted > stored.MetadataOffset ||
+		stored.KnownCommitted < live.MetadataOffset-10 {
 		k.t.Errorf("the quorum node's disk has %+v, the quorum had %+v", stored, live)
 	}
 	restartQuorumNode(k, "c1")
@@ -102,7 +104,8 @@ func restartQuorumNode(k tool, name string) {
 		if err := errors.Join(statusErr, err); err != nil {
 			return err
 		}
-		if known, ok := img.Controller(node.ID); !ok || !bytes.Equal(known.Record().GetIncarnationId(), status.GetIncarnationId()) {
+		known, ok := img.Controller(node.ID)
+		if !ok || !bytes.Equal(known.Record().GetIncarnationId(), status.GetIncarnationId()) {
 			return errors.New("the metadata does not have the new process")
 		}
 		return nil
@@ -118,7 +121,8 @@ func archived(k tool, archive string) {
 	})
 	var files []string
 	harness.Eventually(k.t, 30*time.Second, "retention has run after the last write", func() (err error) {
-		if files, err = filepath.Glob(filepath.Join(archive, "*.snapshot")); err == nil && (len(files) == 0 || len(files) > 5) {
+		files, err = filepath.Glob(filepath.Join(archive, "*.snapshot"))
+		if err == nil && (len(files) == 0 || len(files) > 5) {
 			return fmt.Errorf("%d files are archived, want 1 to 5", len(files))
 		}
 		return err
@@ -128,7 +132,8 @@ func archived(k tool, archive string) {
 	}
 	harness.Eventually(k.t, 30*time.Second, "the restarted c1 has checked the archive", func() error {
 		status, err := k.c.Status("c1")
-		if err != nil || status.QuorumStatus == nil || status.SnapshotArchive == nil || status.SnapshotArchive.Failing || status.SnapshotArchive.LastSuccess == "" {
+		if err != nil || status.QuorumStatus == nil || status.SnapshotArchive == nil ||
+			status.SnapshotArchive.Failing || status.SnapshotArchive.LastSuccess == "" {
 			return fmt.Errorf("status of the archive: %+v, %w", status.QuorumStatus, err)
 		}
 		return nil

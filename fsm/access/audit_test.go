@@ -18,7 +18,10 @@ func newTestAudit(level hclog.Level) (*Audit, *strings.Builder) {
 }
 
 func joining(user, group string) Event {
-	return Event{Client: client(user), Request: "JoinGroup", Operation: authorizer.Read, Resource: authorizer.Group(group), Reason: ReasonNoMatch}
+	return Event{
+		Client: client(user), Request: "JoinGroup", Operation: authorizer.Read,
+		Resource: authorizer.Group(group), Reason: ReasonNoMatch,
+	}
 }
 
 func TestAuditCountsRepetitions(t *testing.T) {

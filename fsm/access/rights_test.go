@@ -23,7 +23,8 @@ func client(name string) authorizer.Client {
 
 // mayWrite allows a user to write to a topic, or to a prefix if the name ends with a dash.
 func mayWrite(user, topic string) fsm.ACL {
-	a := fsm.ACL{ResourceType: 2, ResourceName: topic, PatternType: 3, Principal: "User:" + user, Host: "*", Operation: 4, Permission: 3}
+	a := fsm.ACL{ResourceType: 2, ResourceName: topic, PatternType: 3, Principal: "User:" +
+		user, Host: "*", Operation: 4, Permission: 3}
 	if strings.HasSuffix(topic, "-") {
 		a.PatternType = 4
 	}
@@ -33,11 +34,14 @@ func mayWrite(user, topic string) fsm.ACL {
 func imageWith(tb testing.TB, acls ...fsm.ACL) *fsm.Image {
 	tb.Helper()
 	id := fsm.UUID{1}
-	img, err := fsm.Genesis(&metadatav1.LineageStarted{ClusterId: id.String(), Lineage: &metadatav1.LineageID{Number: 1, Uuid: id.Bytes()}, NextMetadataOffset: 1})
+	img, err := fsm.Genesis(&metadatav1.LineageStarted{
+		ClusterId: id.String(), Lineage: &metadatav1.LineageID{Number: 1, Uuid: id.Bytes()}, NextMetadataOffset: 1,
+	})
 	var records []*metadatav1.Record
 	for i, a := range acls {
 		binary.BigEndian.PutUint32(a.ID[:], uint32(i+1))
-		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_AccessControlEntry{AccessControlEntry: a.Record()}})
+		records = append(records,
+			&metadatav1.Record{Kind: &metadatav1.Record_AccessControlEntry{AccessControlEntry: a.Record()}})
 	}
 	for batch := range slices.Chunk(records, 5000) {
 		if err == nil {
@@ -74,7 +78,8 @@ func TestSettingsDecideWhatACLsLeaveOpen(t *testing.T) {
 	} {
 		checker := NewChecker(c.settings, hclog.NewNullLogger())
 		r := checker.RightsAt(c.img, client(c.user), "Produce")
-		got := [3]bool{r.Authorize(authorizer.Write, authorizer.Topic("orders")), r.Authorize(authorizer.Write, authorizer.Topic("new")), r.AuthorizeIdempotentWrite()}
+		got := [3]bool{r.Authorize(authorizer.Write, authorizer.Topic("orders")), r.Authorize(authorizer.Write,
+			authorizer.Topic("new")), r.AuthorizeIdempotentWrite()}
 		if denials := checker.Denials(authorizer.TypeTopic); got != c.want || denials != c.denials {
 			t.Errorf("%s: got %v and %d denials, want %v and %d", name, got, denials, c.want, c.denials)
 		}
@@ -109,7 +114,8 @@ func BenchmarkAuthorize(b *testing.B) {
 		"users of one topic": func(i int) (string, string, string) { return fmt.Sprint("user", i), "orders", "" },
 	} {
 		b.Run(name, func(b *testing.B) {
-			acls, clients, topics := make([]fsm.ACL, fsm.MaxACLs), make([]authorizer.Client, fsm.MaxACLs), make([]string, fsm.MaxACLs)
+			acls, clients, topics := make([]fsm.ACL, fsm.MaxACLs), make([]authorizer.Client,
+				fsm.MaxACLs), make([]string, fsm.MaxACLs)
 			for i := range acls {
 				user, pattern, _ := acl(i)
 				acls[i] = mayWrite(user, pattern)

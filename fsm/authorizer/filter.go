@@ -71,8 +71,10 @@ func (f Filter) List(img *fsm.Image) []fsm.ACL {
 		}
 	}
 	slices.SortFunc(list, func(a, b fsm.ACL) int {
-		return cmp.Or(cmp.Compare(a.ResourceType, b.ResourceType), strings.Compare(a.ResourceName, b.ResourceName), cmp.Compare(a.PatternType, b.PatternType),
-			strings.Compare(a.Principal, b.Principal), strings.Compare(a.Host, b.Host), cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Permission, b.Permission))
+		return cmp.Or(cmp.Compare(a.ResourceType, b.ResourceType),
+			strings.Compare(a.ResourceName, b.ResourceName), cmp.Compare(a.PatternType, b.PatternType),
+			strings.Compare(a.Principal, b.Principal), strings.Compare(a.Host, b.Host),
+			cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Permission, b.Permission))
 	})
 	return list
 }

@@ -63,8 +63,10 @@ func drawRecords(t *rapid.T, used map[fsm.UUID]bool) (records []*metadatav1.Reco
 		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_AccessControlEntry{AccessControlEntry: fsm.ACL{
 			ID: id, ResourceType: int32(pick(t, TypeTopic, TypeTopic, TypeGroup, 99)), ResourceName: pick(t, modelNames...),
 			PatternType: pick[int32](t, patternLiteral, patternPrefixed, 99), Principal: pick(t, "User:a", "User:*", "User:ab"),
-			Host:      pick(t, "*", "*", "10.0.0.1", "0:0:0:0:0:0:0:1", "example.com", "10.0.0.9/8", "10.0.0.2/31", "11.0.0.0/8", "0.0.0.0/0", "::/0", "::/127", "fd00::/8"),
-			Operation: int32(pick(t, Write, All, Read, Describe, AlterConfigs, Alter, Delete, Create, 99)), Permission: pick[int32](t, permissionAllow, 2),
+			Host: pick(t, "*", "*", "10.0.0.1", "0:0:0:0:0:0:0:1", "example.com",
+				"10.0.0.9/8", "10.0.0.2/31", "11.0.0.0/8", "0.0.0.0/0", "::/0", "::/127", "fd00::/8"),
+			Operation: int32(pick(t, Write, All, Read, Describe, AlterConfigs, Alter,
+				Delete, Create, 99)), Permission: pick[int32](t, permissionAllow, 2),
 		}.Record()}})
 	}
 	return records
@@ -101,7 +103,9 @@ func contents(x *Index) (list []any) {
 // the previous index unchanged.
 func TestIndexAgreesWithTheModel(t *testing.T) {
 	id := fsm.UUID{1}
-	empty, err := fsm.Genesis(&metadatav1.LineageStarted{ClusterId: id.String(), Lineage: &metadatav1.LineageID{Number: 1, Uuid: id.Bytes()}, NextMetadataOffset: 1})
+	empty, err := fsm.Genesis(&metadatav1.LineageStarted{
+		ClusterId: id.String(), Lineage: &metadatav1.LineageID{Number: 1, Uuid: id.Bytes()}, NextMetadataOffset: 1,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

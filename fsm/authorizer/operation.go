@@ -26,7 +26,8 @@ const (
 var operationNames = [...]string{
 	All: "All", Read: "Read", Write: "Write", Create: "Create", Delete: "Delete", Alter: "Alter", Describe: "Describe",
 	ClusterAction: "ClusterAction", DescribeConfigs: "DescribeConfigs", AlterConfigs: "AlterConfigs",
-	IdempotentWrite: "IdempotentWrite", CreateTokens: "CreateTokens", DescribeTokens: "DescribeTokens", TwoPhaseCommit: "TwoPhaseCommit",
+	IdempotentWrite: "IdempotentWrite", CreateTokens: "CreateTokens",
+	DescribeTokens: "DescribeTokens", TwoPhaseCommit: "TwoPhaseCommit",
 }
 
 // String returns the name that kafka-acls.sh uses, for example "DescribeConfigs".

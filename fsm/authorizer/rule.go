@@ -31,8 +31,8 @@ type Client struct {
 	Address netip.Addr
 }
 
-// ParseHost returns the addresses that the host of an ACL names: an IP address, or a range such as 10.0.0.0/8 (KIP-1276).
-// For "*" it returns the zero value.
+// ParseHost returns the addresses that the host of an ACL names: an IP address, or a range such as 10.0.0.0/8
+// (KIP-1276). For "*" it returns the zero value.
 func ParseHost(host string) (addresses netip.Prefix, ok bool) {
 	if strings.Contains(host, "/") {
 		addresses, err := netip.ParsePrefix(host)
@@ -43,8 +43,8 @@ func ParseHost(host string) (addresses netip.Prefix, ok bool) {
 	return keyOf(Client{Address: address}).host, host == wildcard || err == nil && address.Zone() == ""
 }
 
-// clientKey orders rules. It starts with a hash of the principal, so that a search does not load the names that it skips.
-// The hosts of a principal go from "*" over ever smaller ranges to single addresses.
+// clientKey orders rules. It starts with a hash of the principal, so that a search does not load the names that it
+// skips. The hosts of a principal go from "*" over ever smaller ranges to single addresses.
 type clientKey struct {
 	hash      uint64
 	principal string
@@ -63,7 +63,8 @@ func (k *clientKey) compare(other *clientKey) int {
 	if k.hash != other.hash {
 		return cmp.Compare(k.hash, other.hash)
 	}
-	return cmp.Or(strings.Compare(k.principal, other.principal), cmp.Compare(k.host.Bits(), other.host.Bits()), k.host.Addr().Compare(other.host.Addr()))
+	return cmp.Or(strings.Compare(k.principal, other.principal),
+		cmp.Compare(k.host.Bits(), other.host.Bits()), k.host.Addr().Compare(other.host.Addr()))
 }
 
 func (k *clientKey) samePrincipal(other *clientKey) bool {

@@ -88,12 +88,14 @@ func TestAdditionWithoutALevelIsFound(t *testing.T) {
 	topic.Field = append(topic.Field, &descriptorpb.FieldDescriptorProto{
 		Name: proto.String("planted"), Number: proto.Int32(99), Type: descriptorpb.FieldDescriptorProto_TYPE_BOOL.Enum(),
 	})
-	hold.Value = append(hold.Value, &descriptorpb.EnumValueDescriptorProto{Name: proto.String("BROKER_HOLD_PLANTED"), Number: proto.Int32(99)})
+	hold.Value = append(hold.Value,
+		&descriptorpb.EnumValueDescriptorProto{Name: proto.String("BROKER_HOLD_PLANTED"), Number: proto.Int32(99)})
 	file, err := protodesc.NewFile(edited, protoregistry.GlobalFiles)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := wrongLevels(t, file), []string{"metadata.v1.BROKER_HOLD_PLANTED", "metadata.v1.Topic.planted"}; !slices.Equal(got, want) {
+	if got, want := wrongLevels(t,
+		file), []string{"metadata.v1.BROKER_HOLD_PLANTED", "metadata.v1.Topic.planted"}; !slices.Equal(got, want) {
 		t.Errorf("found %v, want %v", got, want)
 	}
 	if got := disagreements(file); len(got) != 3 { // two records have a BrokerHold
@@ -141,7 +143,8 @@ func sampleValues(f protoreflect.FieldDescriptor) (list []protoreflect.Value) {
 func disagreements(file protoreflect.FileDescriptor) (list []string) {
 	for _, m := range samples(file.Messages().ByName("Envelope")) {
 		for level := fsm.FirstLevel; level < fsm.NewestLevel; level++ {
-			if gate, reader := fsm.CheckLevel(m.Interface(), level), Check(m.Interface(), level); (gate == nil) != (reader == nil) {
+			gate, reader := fsm.CheckLevel(m.Interface(), level), Check(m.Interface(), level)
+			if (gate == nil) != (reader == nil) {
 				list = append(list, fmt.Sprintf("%v at level %d: gate: %v, reader: %v", m, level, gate, reader))
 				break
 			}

@@ -16,7 +16,8 @@ func TestUnknownFieldIsFoundInEveryFrameOfASnapshot(t *testing.T) {
 	header, listener, count := &metadatav1.SnapshotHeader{}, &metadatav1.Listener{}, &metadatav1.SnapshotCount{}
 	broker := &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{Listeners: []*metadatav1.Listener{listener}}}
 	frames := []proto.Message{
-		header, &metadatav1.SnapshotChunk{Records: []*metadatav1.Record{{Kind: broker}}}, &metadatav1.SnapshotTrailer{Counts: []*metadatav1.SnapshotCount{count}},
+		header, &metadatav1.SnapshotChunk{Records: []*metadatav1.Record{{Kind: broker}}},
+		&metadatav1.SnapshotTrailer{Counts: []*metadatav1.SnapshotCount{count}},
 	}
 	encode := func() []byte {
 		data := []byte("SKIFFSNP\x00\x00\x00\x01")

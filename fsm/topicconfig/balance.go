@@ -26,7 +26,8 @@ const (
 
 var balanceKeys = []Key{
 	{
-		Name: BalanceMode, Type: TypeString, Default: BalanceSuggest, Unlisted: true, values: []string{BalanceOff, BalanceSuggest, BalanceAuto},
+		Name: BalanceMode, Type: TypeString, Default: BalanceSuggest,
+		Unlisted: true, values: []string{BalanceOff, BalanceSuggest, BalanceAuto},
 		Doc: "Whether the controller balances replicas: off, suggest (`skiff balance status` shows the moves) or auto (it starts them).",
 	},
 	{
@@ -71,7 +72,8 @@ func BalanceOf(img *fsm.Image, static Static) Balance {
 	}
 	duration := func(name string) time.Duration { return milliseconds(ServerNumber(img, static, name)) }
 	return Balance{
-		Mode: text(BalanceMode), DeadAfter: duration(BalanceDeadBrokerMs), Settle: duration(BalanceSettleMs), Stay: duration(BalanceReplicaStayMs),
+		Mode: text(BalanceMode), DeadAfter: duration(BalanceDeadBrokerMs),
+		Settle: duration(BalanceSettleMs), Stay: duration(BalanceReplicaStayMs),
 		ExcludedTopics: topicNames(text(BalanceExcludedTopics)),
 	}
 }

@@ -49,7 +49,8 @@ func ListenerKey(listener, name string) string {
 }
 
 // listenerKey matches the dynamic configs that a listener can have, and captures the name without the prefix.
-var listenerKey = regexp.MustCompile(`^listener\.name\.[a-z0-9_-]{1,255}\.(max\.connections|max\.connection\.creation\.rate|num\.network\.threads)$`)
+var listenerKey = regexp.MustCompile(
+	`^listener\.name\.[a-z0-9_-]{1,255}\.(max\.connections|max\.connection\.creation\.rate|num\.network\.threads)$`)
 
 // resourceConfigsMax bounds the configs of one resource (I20). Only the names of listeners can reach it.
 const resourceConfigsMax = 256
@@ -76,10 +77,13 @@ func ParseOverrides(value string) (map[netip.Addr]int, error) {
 // validateConnections refuses configs of one resource with which no client and no follower could connect.
 func validateConnections(values map[string]string) error {
 	if len(values) > resourceConfigsMax {
-		return fmt.Errorf("the resource would have %d configs, but the limit is %d; remove those of unused listeners", len(values), resourceConfigsMax)
+		return fmt.Errorf("the resource would have %d configs, but the limit is %d; remove those of unused listeners",
+			len(values), resourceConfigsMax)
 	}
-	if n, err := strconv.Atoi(strings.TrimSpace(values[MaxConnectionsPerIP])); err == nil && n == 0 && strings.Trim(values[MaxConnectionsOverrides], ", ") == "" {
-		return fmt.Errorf("%s=0 would refuse every connection; also set %s, with the addresses of the brokers and clients", MaxConnectionsPerIP, MaxConnectionsOverrides)
+	n, err := strconv.Atoi(strings.TrimSpace(values[MaxConnectionsPerIP]))
+	if err == nil && n == 0 && strings.Trim(values[MaxConnectionsOverrides], ", ") == "" {
+		return fmt.Errorf("%s=0 would refuse every connection; also set %s, with the addresses of the brokers and clients",
+			MaxConnectionsPerIP, MaxConnectionsOverrides)
 	}
 	return nil
 }

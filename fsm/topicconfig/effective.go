@@ -134,7 +134,8 @@ type Settings struct {
 	MaxMessageBytes int32
 	// MaxDecompressedBytes is the largest record that is accepted in a compressed batch. 0 means no limit.
 	MaxDecompressedBytes int
-	// Compression is compression.type, or empty if batches keep the producer's codec. CompressionLevel is the level of that codec.
+	// Compression is compression.type, or empty if batches keep the producer's codec.
+	// CompressionLevel is the level of that codec.
 	Compression      string
 	CompressionLevel int
 	// LogAppendTime is set when records get the leader's time instead of keeping the producer's.

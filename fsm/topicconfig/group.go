@@ -34,11 +34,14 @@ func newGroupKey(name, doc string, least int64, defaults [3]string) groupKey {
 
 var (
 	assignmentInterval = newGroupKey("assignment.interval.ms",
-		"The minimum time between two assignments of a KIP-848 consumer group, in milliseconds.", 0, [3]string{"0", "1000", "15000"})
+		"The minimum time between two assignments of a KIP-848 consumer group, in milliseconds.",
+		0, [3]string{"0", "1000", "15000"})
 	heartbeatInterval = newGroupKey("heartbeat.interval.ms",
-		"How often the members of a KIP-848 consumer group send a heartbeat, in milliseconds.", 1, [3]string{"5000", "5000", "15000"})
+		"How often the members of a KIP-848 consumer group send a heartbeat, in milliseconds.",
+		1, [3]string{"5000", "5000", "15000"})
 	sessionTimeout = newGroupKey("session.timeout.ms",
-		"How long a member of a KIP-848 consumer group may go without a heartbeat, in milliseconds.", 1, [3]string{"45000", "45000", "60000"})
+		"How long a member of a KIP-848 consumer group may go without a heartbeat, in milliseconds.",
+		1, [3]string{"45000", "45000", "60000"})
 
 	groupSchema = []groupKey{assignmentInterval, heartbeatInterval, sessionTimeout}
 )
@@ -94,7 +97,8 @@ func (s Static) ValidateGroup(configs map[string]string) error {
 	}
 	for _, k := range groupSchema {
 		if name, n := value(k); n < s.number(k.floor) || n > s.number(k.ceiling) {
-			return fmt.Errorf("%s=%d: must be from %s (%d) to %s (%d)", name, n, k.floor.Name, s.number(k.floor), k.ceiling.Name, s.number(k.ceiling))
+			return fmt.Errorf("%s=%d: must be from %s (%d) to %s (%d)",
+				name, n, k.floor.Name, s.number(k.floor), k.ceiling.Name, s.number(k.ceiling))
 		}
 	}
 	session, sessionMs := value(sessionTimeout)

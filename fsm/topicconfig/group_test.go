@@ -29,8 +29,12 @@ func TestGroupSettingsStayWithinTheBrokersBounds(t *testing.T) {
 		{"other", nil, GroupSettings{45 * s, 5 * s, 0}},
 		{"other", Static{"group.consumer.session.timeout.ms": "60000"}, GroupSettings{60 * s, 5 * s, 0}},
 		{"own", Static{"group.consumer.session.timeout.ms": "60000"}, GroupSettings{50 * s, 15 * s, 0}},
-		{"own", Static{"group.consumer.min.session.timeout.ms": "55000", "group.consumer.max.heartbeat.interval.ms": "6000"}, GroupSettings{55 * s, 6 * s, 0}},
-		{"own", Static{"group.consumer.min.session.timeout.ms": "1", "group.consumer.max.session.timeout.ms": "10000"}, GroupSettings{10 * s, 5 * s, 0}},
+		{"own", Static{
+			"group.consumer.min.session.timeout.ms": "55000", "group.consumer.max.heartbeat.interval.ms": "6000",
+		}, GroupSettings{55 * s, 6 * s, 0}},
+		{"own", Static{
+			"group.consumer.min.session.timeout.ms": "1", "group.consumer.max.session.timeout.ms": "10000",
+		}, GroupSettings{10 * s, 5 * s, 0}},
 	} {
 		if got := OfGroup(img, row.static, row.group); got != row.want {
 			t.Errorf("%+v: got %+v", row, got)

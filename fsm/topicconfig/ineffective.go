@@ -17,8 +17,9 @@ var ineffective = []Key{
 	},
 	{
 		Name: "file.delete.delay.ms", ServerName: "log.segment.delete.delay.ms", Type: TypeLong, Default: "60000",
-		Doc: "How long a deleted segment stays on disk, in milliseconds.", NoEffect: "deleted segments leave the disk at once",
-		min: 0, max: math.MaxInt64,
+		Doc:      "How long a deleted segment stays on disk, in milliseconds.",
+		NoEffect: "deleted segments leave the disk at once",
+		min:      0, max: math.MaxInt64,
 	},
 	{
 		Name: "index.interval.bytes", ServerName: "log.index.interval.bytes", Type: TypeInt, Default: "4096",
@@ -27,13 +28,15 @@ var ineffective = []Key{
 	},
 	{
 		Name: "local.retention.bytes", ServerName: "log.local.retention.bytes", Type: TypeLong, Default: "-2",
-		Doc: "How many bytes of a partition stay on the broker with tiered storage; -2 for retention.bytes.", NoEffect: notTiered,
-		min: -2, max: math.MaxInt64,
+		Doc:      "How many bytes of a partition stay on the broker with tiered storage; -2 for retention.bytes.",
+		NoEffect: notTiered,
+		min:      -2, max: math.MaxInt64,
 	},
 	{
 		Name: "local.retention.ms", ServerName: "log.local.retention.ms", Type: TypeLong, Default: "-2",
-		Doc: "How long records stay on the broker with tiered storage, in milliseconds; -2 for retention.ms.", NoEffect: notTiered,
-		min: -2, max: math.MaxInt64,
+		Doc:      "How long records stay on the broker with tiered storage, in milliseconds; -2 for retention.ms.",
+		NoEffect: notTiered,
+		min:      -2, max: math.MaxInt64,
 	},
 	{
 		Name: "preallocate", ServerName: "log.preallocate", Type: TypeBoolean, Default: "false",
@@ -69,8 +72,9 @@ var ineffective = []Key{
 	},
 	{
 		Name: "segment.jitter.ms", ServerName: "log.roll.jitter.ms", Type: TypeLong, Default: "0",
-		Doc: "The maximum random time subtracted from segment.ms, in milliseconds.", NoEffect: "segments roll on append, which already spreads the rolls over time",
-		min: 0, max: math.MaxInt64,
+		Doc:      "The maximum random time subtracted from segment.ms, in milliseconds.",
+		NoEffect: "segments roll on append, which already spreads the rolls over time",
+		min:      0, max: math.MaxInt64,
 	},
 }
 

@@ -1,4 +1,5 @@
-// Package topicconfig defines the dynamic configs of topics, groups and brokers, and resolves their effective values. It is pure.
+// Package topicconfig defines the dynamic configs of topics, groups and brokers, and resolves their effective values.
+// It is pure.
 //
 // The controller uses it to validate configs, and brokers use it to look them up, so both agree on every default.
 //
@@ -148,12 +149,14 @@ var effective = []Key{
 		check: validateThrottled,
 	},
 	{
-		Name: MaxCompactionLagMs, ServerName: "log.cleaner.max.compaction.lag.ms", Type: TypeLong, Default: "9223372036854775807",
+		Name: MaxCompactionLagMs, ServerName: "log.cleaner.max.compaction.lag.ms",
+		Type: TypeLong, Default: "9223372036854775807",
 		Doc: "How long a record may wait to be compacted, in milliseconds. It also holds if no more records are written.",
 		min: 1, max: math.MaxInt64,
 	},
 	{
-		Name: MaxDecompressedMessageBytes, ServerName: MaxDecompressedMessageBytes, Type: TypeInt, Default: strconv.Itoa(javaArrayMax),
+		Name: MaxDecompressedMessageBytes, ServerName: MaxDecompressedMessageBytes,
+		Type: TypeInt, Default: strconv.Itoa(javaArrayMax),
 		Doc: "The largest record that is accepted in a compressed batch, in bytes.",
 		min: 1, max: javaArrayMax,
 	},
@@ -163,12 +166,14 @@ var effective = []Key{
 		min: 0, max: math.MaxInt32,
 	},
 	{
-		Name: MessageTimestampAfterMaxMs, ServerName: "log.message.timestamp.after.max.ms", Type: TypeLong, Default: "3600000",
+		Name: MessageTimestampAfterMaxMs, ServerName: "log.message.timestamp.after.max.ms",
+		Type: TypeLong, Default: "3600000",
 		Doc: "How far a record's time may be ahead of the broker's clock, in milliseconds. A record beyond it is refused.",
 		min: 0, max: math.MaxInt64,
 	},
 	{
-		Name: MessageTimestampBeforeMaxMs, ServerName: "log.message.timestamp.before.max.ms", Type: TypeLong, Default: "9223372036854775807",
+		Name: MessageTimestampBeforeMaxMs, ServerName: "log.message.timestamp.before.max.ms",
+		Type: TypeLong, Default: "9223372036854775807",
 		Doc: "How far a record's time may be behind the broker's clock, in milliseconds. A record beyond it is refused.",
 		min: 0, max: math.MaxInt64,
 	},

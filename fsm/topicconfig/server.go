@@ -135,12 +135,14 @@ var brokerOnly = []Key{
 	threads("background.threads", "10"),
 	{
 		Name: FollowerThrottledRate, Type: TypeLong, Default: "9223372036854775807", Unlisted: true,
-		Doc: "Maximum bytes per second that this broker fetches for out-of-sync replicas listed in " + FollowerThrottledReplicas + ".",
+		Doc: "Maximum bytes per second that this broker fetches for out-of-sync replicas listed in " +
+			FollowerThrottledReplicas + ".",
 		min: 0, max: math.MaxInt64,
 	},
 	{
 		Name: LeaderThrottledRate, Type: TypeLong, Default: "9223372036854775807", Unlisted: true,
-		Doc: "Maximum bytes per second that this broker sends to out-of-sync followers of the replicas listed in " + LeaderThrottledReplicas + ".",
+		Doc: "Maximum bytes per second that this broker sends to out-of-sync followers of the replicas listed in " +
+			LeaderThrottledReplicas + ".",
 		min: 0, max: math.MaxInt64,
 	},
 	{
@@ -171,9 +173,11 @@ var brokerOnly = []Key{
 		min: 1, max: 1000,
 	},
 	{
-		Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: TypeLong, Default: "9223372036854775807", Unlisted: true,
-		Doc: "How many bytes a second are copied between log directories.", NoEffect: "replicas do not move between directories while a broker runs",
-		min: 0, max: math.MaxInt64,
+		Name: "replica.alter.log.dirs.io.max.bytes.per.second",
+		Type: TypeLong, Default: "9223372036854775807", Unlisted: true,
+		Doc:      "How many bytes a second are copied between log directories.",
+		NoEffect: "replicas do not move between directories while a broker runs",
+		min:      0, max: math.MaxInt64,
 	},
 }
 
@@ -213,7 +217,8 @@ var brokerUnused = []Key{
 	unused("group.streams.assignor.offload.enable", TypeBoolean, "true", 0, noStreamsGroups),
 	unused("log.cleaner.io.buffer.load.factor", TypeDouble, "0.9", 0, ownBuffers),
 	unused("log.cleaner.io.buffer.size", TypeInt, "524288", 0, ownBuffers),
-	unused("metric.reporters", TypeList, "org.apache.kafka.common.metrics.JmxReporter", 0, "Skiff cannot load Java classes; the admin port serves /metrics"),
+	unused("metric.reporters", TypeList, "org.apache.kafka.common.metrics.JmxReporter", 0,
+		"Skiff cannot load Java classes; the admin port serves /metrics"),
 	unused("remote.fetch.max.wait.ms", TypeInt, "500", 1, notTiered),
 	unused("remote.list.offsets.request.timeout.ms", TypeLong, "30000", 1, notTiered),
 	unused("remote.log.index.file.cache.total.size.bytes", TypeLong, "1073741824", 1, notTiered),
@@ -224,7 +229,8 @@ var brokerUnused = []Key{
 	unused("remote.log.manager.follower.thread.pool.size", TypeInt, "2", 1, notTiered),
 	unused("remote.log.reader.threads", TypeInt, "10", 1, notTiered),
 	unused("share.coordinator.cached.buffer.max.bytes", TypeInt, "1048588", 512<<10, noShareGroups),
-	unused("transaction.partition.verification.enable", TypeBoolean, "true", 0, "leaders always verify, because an unverified batch can leave a transaction open forever"),
+	unused("transaction.partition.verification.enable", TypeBoolean, "true", 0,
+		"leaders always verify, because an unverified batch can leave a transaction open forever"),
 }
 
 // unused returns a Key that is described only while it is set. It accepts any text, or any number from least.
@@ -247,7 +253,8 @@ func insteadOfDynamic(name string) string {
 	}
 	const restart = "set it in the broker's configuration file, and restart the broker"
 	switch name {
-	case "config.providers", "connections.max.reauth.ms", "cordoned.log.dirs", "listener.security.protocol.map", "listeners",
+	case "config.providers", "connections.max.reauth.ms",
+		"cordoned.log.dirs", "listener.security.protocol.map", "listeners",
 		"log.cleaner.dedupe.buffer.size", "principal.builder.class", "producer.id.expiration.ms":
 		return restart
 	}

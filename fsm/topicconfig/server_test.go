@@ -34,13 +34,16 @@ func TestTheConfigsOfAListenerAreDescribed(t *testing.T) {
 }
 
 func TestUnusableConnectionLimitsAreRefused(t *testing.T) {
-	for name, value := range map[string]string{MaxConnections: "0", MaxConnectionsOverrides: "db.example:5", ListenerKey("a", MaxConnectionsPerIP): "5"} {
+	for name, value := range map[string]string{
+		MaxConnections: "0", MaxConnectionsOverrides: "db.example:5", ListenerKey("a", MaxConnectionsPerIP): "5",
+	} {
 		if ValidateServer(name, value) == nil {
 			t.Errorf("%s=%s was accepted", name, value)
 		}
 	}
 	for overrides, valid := range map[string]bool{"": false, "10.0.0.1:5": true} {
-		if err := ValidateTogether(map[string]string{MaxConnectionsPerIP: "0", MaxConnectionsOverrides: overrides}); (err == nil) != valid {
+		err := ValidateTogether(map[string]string{MaxConnectionsPerIP: "0", MaxConnectionsOverrides: overrides})
+		if (err == nil) != valid {
 			t.Errorf("a limit of 0 with the overrides %q: %v", overrides, err)
 		}
 	}

@@ -17,7 +17,8 @@ import (
 func image(t *testing.T, topic, cluster map[string]string) *fsm.Image {
 	t.Helper()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: fsm.UUID{1}.String(), Lineage: &metadatav1.LineageID{Number: 1, Uuid: fsm.UUID{2}.Bytes()}, NextMetadataOffset: 1,
+		ClusterId: fsm.UUID{1}.String(),
+		Lineage:   &metadatav1.LineageID{Number: 1, Uuid: fsm.UUID{2}.Bytes()}, NextMetadataOffset: 1,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -25,7 +26,9 @@ func image(t *testing.T, topic, cluster map[string]string) *fsm.Image {
 	id := fsm.UUID{3}
 	records := []*metadatav1.Record{
 		{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "foo", TopicId: id.Bytes()}}},
-		{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{TopicId: id.Bytes(), Replicas: []int32{1}, EligibleLeaderReplicas: []int32{1}, Leader: -1}}},
+		{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
+			TopicId: id.Bytes(), Replicas: []int32{1}, EligibleLeaderReplicas: []int32{1}, Leader: -1,
+		}}},
 	}
 	add := func(kind metadatav1.ConfigResourceType, name string, configs map[string]string) {
 		for key, value := range configs {
@@ -60,7 +63,9 @@ func TestTheNearestLevelWins(t *testing.T) {
 		{"static", nil, nil, static, "3", SourceStatic},
 		{"default", nil, nil, nil, "604800000", SourceDefault},
 		{"the topic's name does not count on a broker", nil, map[string]string{RetentionMs: "9"}, Static{RetentionMs: "9"}, "604800000", SourceDefault},
-		{"what the schema does not take is passed over", map[string]string{RetentionMs: "soon"}, map[string]string{"log.retention.ms": "-7"}, static, "3", SourceStatic},
+		{"what the schema does not take is passed over", map[string]string{
+			RetentionMs: "soon",
+		}, map[string]string{"log.retention.ms": "-7"}, static, "3", SourceStatic},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			v, ok := Effective(image(t, row.topic, row.cluster), row.static, "foo", RetentionMs)
@@ -128,7 +133,10 @@ func TestBrokersTakeKafkasDynamicConfigs(t *testing.T) {
 			t.Errorf("%+v: %v", key, err)
 		}
 	}
-	for _, name := range []string{"num.io.threads", "log.cleaner.threads", "log.cleaner.backoff.ms", "leader.replication.throttled.rate", "log.preallocate"} {
+	for _, name := range []string{
+		"num.io.threads", "log.cleaner.threads", "log.cleaner.backoff.ms",
+		"leader.replication.throttled.rate", "log.preallocate",
+	} {
 		if _, ok := LookupServer(name); !ok {
 			t.Errorf("%s is unknown", name)
 		}
@@ -192,13 +200,15 @@ func TestValidateSaysWhatIsAccepted(t *testing.T) {
 func TestSettingsAreTheValuesInForce(t *testing.T) {
 	img := image(t, map[string]string{
 		RetentionMs: "60000", UncleanLeaderElectionEnable: "TRUE", MessageTimestampType: "LogAppendTime",
-		CleanupPolicy: "delete, compact", MaxCompactionLagMs: "60000", MinCleanableDirtyRatio: " .25", CompressionType: "zstd",
+		CleanupPolicy: "delete, compact", MaxCompactionLagMs: "60000",
+		MinCleanableDirtyRatio: " .25", CompressionType: "zstd",
 	}, map[string]string{MinInSyncReplicas: "2"})
 	got := Of(img, Static{"log.segment.bytes": "2097152", "message.max.bytes": "17", "compression.zstd.level": "7"}, "foo")
 	want := Settings{
 		MaxMessageBytes: 17, LogAppendTime: true, MinInSyncReplicas: 2, RetentionBytes: -1, Retention: time.Minute,
 		SegmentBytes: 2097152, UncleanLeaderElection: true, SegmentAge: time.Minute, Compact: true, Delete: true,
-		DeleteRetention: 24 * time.Hour, DirtyRatioMin: .25, CompactionLagMax: time.Minute, Compression: "zstd", CompressionLevel: 7,
+		DeleteRetention: 24 * time.Hour, DirtyRatioMin: .25,
+		CompactionLagMax: time.Minute, Compression: "zstd", CompressionLevel: 7,
 		TimestampAfterMax: time.Hour, TimestampBeforeMax: -1, FlushMessages: math.MaxInt64, FlushInterval: -1,
 	}
 	if got != want {
@@ -206,8 +216,10 @@ func TestSettingsAreTheValuesInForce(t *testing.T) {
 	}
 	got = Of(image(t, nil, nil), nil, "foo")
 	want = Settings{
-		MaxMessageBytes: 1048588, MinInSyncReplicas: 1, RetentionBytes: -1, Retention: 7 * 24 * time.Hour, SegmentBytes: 1 << 30,
-		SegmentAge: 7 * 24 * time.Hour, Delete: true, DeleteRetention: 24 * time.Hour, DirtyRatioMin: .5, CompactionLagMax: -1,
+		MaxMessageBytes: 1048588, MinInSyncReplicas: 1, RetentionBytes: -1,
+		Retention: 7 * 24 * time.Hour, SegmentBytes: 1 << 30,
+		SegmentAge: 7 * 24 * time.Hour, Delete: true,
+		DeleteRetention: 24 * time.Hour, DirtyRatioMin: .5, CompactionLagMax: -1,
 		TimestampAfterMax: time.Hour, TimestampBeforeMax: -1, FlushMessages: math.MaxInt64, FlushInterval: -1,
 	}
 	if got != want {
@@ -218,7 +230,8 @@ func TestSettingsAreTheValuesInForce(t *testing.T) {
 // An int64 of milliseconds can overflow a time.Duration.
 func TestARetentionBeyondDurationIsForEver(t *testing.T) {
 	for ms, want := range map[int64]time.Duration{
-		-1: -1, 0: 0, 1: time.Millisecond, math.MaxInt64: -1, math.MaxInt64 / 1_000_000: math.MaxInt64 / 1_000_000 * time.Millisecond,
+		-1: -1, 0: 0, 1: time.Millisecond, math.MaxInt64: -1,
+		math.MaxInt64 / 1_000_000: math.MaxInt64 / 1_000_000 * time.Millisecond,
 	} {
 		if got := milliseconds(ms); got != want {
 			t.Errorf("%d ms is %d, want %d", ms, got, want)
@@ -227,14 +240,18 @@ func TestARetentionBeyondDurationIsForEver(t *testing.T) {
 }
 
 func TestInternalSegmentBytesReplacesSegmentBytes(t *testing.T) {
-	if s := Of(image(t, map[string]string{SegmentBytes: "2000000", InternalSegmentBytes: "200"}, nil), nil, "foo"); s.SegmentBytes != 200 {
+	s := Of(image(t, map[string]string{SegmentBytes: "2000000", InternalSegmentBytes: "200"}, nil), nil, "foo")
+	if s.SegmentBytes != 200 {
 		t.Errorf("segments have %d bytes", s.SegmentBytes)
 	}
 }
 
 // FuzzValidate checks that Effective returns every value that Validate accepts.
 func FuzzValidate(f *testing.F) {
-	for _, seed := range [][2]string{{RetentionMs, "-1"}, {UncleanLeaderElectionEnable, "tRuE"}, {CleanupPolicy, "delete,,"}, {CleanupPolicy, " "}, {"x", ""}} {
+	for _, seed := range [][2]string{
+		{RetentionMs, "-1"}, {UncleanLeaderElectionEnable, "tRuE"},
+		{CleanupPolicy, "delete,,"}, {CleanupPolicy, " "}, {"x", ""},
+	} {
 		f.Add(seed[0], seed[1])
 	}
 	f.Fuzz(func(t *testing.T, name, value string) {
@@ -242,7 +259,8 @@ func FuzzValidate(f *testing.F) {
 			return
 		}
 		img := image(t, map[string]string{name: value}, nil)
-		if v, ok := Effective(img, nil, "foo", name); !ok || v.Value != strings.TrimSpace(value) || v.Source != SourceTopic { // Kafka trims too
+		v, ok := Effective(img, nil, "foo", name)
+		if !ok || v.Value != strings.TrimSpace(value) || v.Source != SourceTopic { // Kafka trims too
 			t.Errorf("%s=%q is accepted and in force as %+v", name, value, v)
 		}
 		Of(img, nil, "foo")
@@ -252,8 +270,12 @@ func FuzzValidate(f *testing.F) {
 // The precedence is topic, broker, cluster, static, built-in default.
 func TestABrokersOwnValueIsInForceThereOnly(t *testing.T) {
 	img := image(t, nil, map[string]string{"message.max.bytes": "2000"})
-	own := &metadatav1.Config{ResourceType: fsm.BrokerResource("1").Type, ResourceName: "1", Key: "message.max.bytes", Value: proto.String("1000")}
-	img, _, err := fsm.FoldBatches(img, []*metadatav1.Batch{{RequestId: fsm.UUID{4}.Bytes(), Records: []*metadatav1.Record{{Kind: &metadatav1.Record_Config{Config: own}}}}}, 0)
+	own := &metadatav1.Config{
+		ResourceType: fsm.BrokerResource("1").Type, ResourceName: "1", Key: "message.max.bytes", Value: proto.String("1000"),
+	}
+	img, _, err := fsm.FoldBatches(img, []*metadatav1.Batch{
+		{RequestId: fsm.UUID{4}.Bytes(), Records: []*metadatav1.Record{{Kind: &metadatav1.Record_Config{Config: own}}}},
+	}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -88,7 +88,8 @@ func TestOneAddressCannotFillTheQueue(t *testing.T) {
 		q.Remove(c)
 	}
 	if q.Len() != 1 || len(q.hosts) != 1 || q.unknown != 1 {
-		t.Errorf("%d connections, %d hosts and %d unknown connections are left, want 1 of each", q.Len(), len(q.hosts), q.unknown)
+		t.Errorf("%d connections, %d hosts and %d unknown connections are left, want 1 of each",
+			q.Len(), len(q.hosts), q.unknown)
 	}
 }
 

@@ -57,7 +57,8 @@ func TestWriteFileAtomicSurvivesALeftover(t *testing.T) {
 func TestWriteFileAtomicDoesNotFollowALeftoverLink(t *testing.T) {
 	dir := t.TempDir()
 	path, other := filepath.Join(dir, "key"), filepath.Join(dir, "other")
-	if err := errors.Join(os.WriteFile(other, nil, 0o644), os.Symlink(other, path+tempSuffix), WriteFileAtomic(path, []byte("secret"), 0o600)); err != nil {
+	if err := errors.Join(os.WriteFile(other, nil, 0o644), os.Symlink(other, path+tempSuffix),
+		WriteFileAtomic(path, []byte("secret"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if got, leaked := mustRead(t, path), mustRead(t, other); string(got) != "secret" || len(leaked) > 0 {

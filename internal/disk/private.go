@@ -22,24 +22,26 @@ func SetPrivateUmask() { unix.Umask(int(otherUsers)) }
 // MakeWritableHint returns the next step for an unwritable data directory. It names the uid, because in a container it
 // differs from the operator's.
 func MakeWritableHint() string {
-	return fmt.Sprintf("make the data directory writable for uid %[1]d: run `chown -R %[1]d DIR`, and mount it read-write", os.Geteuid())
+	return fmt.Sprintf("make the data directory writable for uid %[1]d: run `chown -R %[1]d DIR`, and mount it read-write",
+		os.Geteuid())
 }
 
-// MakePrivate calls restrictTree and logs the result. A failure is only a warning, because the volume may belong to another
-// user.
+// MakePrivate calls restrictTree and logs the result. A failure is only a warning, because the volume may belong to
+// another user.
 func MakePrivate(logger hclog.Logger, dir string, patterns ...string) {
 	changed, err := restrictTree(dir, patterns...)
 	if changed > 0 {
 		logger.Info("files were readable by other users; made them private", "dir", dir, "changed", changed)
 	}
 	if err != nil {
-		logger.Warn("cannot make files private", "dir", dir, "error", err, "fix", "change the owner of the directory, or run chmod -R go-rwx as its owner")
+		logger.Warn("cannot make files private",
+			"dir", dir, "error", err, "fix", "change the owner of the directory, or run chmod -R go-rwx as its owner")
 	}
 }
 
-// restrictTree recursively removes group and world permissions from the entries of dir that match a [path.Match] pattern.
-// It changes dir itself only if all entries match, because another program may be using the others. It continues after
-// errors, and returns the number of changed entries and the first error.
+// restrictTree recursively removes group and world permissions from the entries of dir that match a [path.Match]
+// pattern. It changes dir itself only if all entries match, because another program may be using the others. It
+// continues after errors, and returns the number of changed entries and the first error.
 //
 // Subdirectories that are already private are skipped, so a second call is cheap.
 func restrictTree(dir string, patterns ...string) (changed int, err error) {
@@ -69,8 +71,8 @@ func restrictTree(dir string, patterns ...string) (changed int, err error) {
 	return p.changed, nil
 }
 
-// walker holds the state of one restrictTree call. os.Root confines it to the directory, even if an entry is replaced by a
-// symbolic link during the walk.
+// walker holds the state of one restrictTree call. os.Root confines it to the directory, even if an entry is replaced
+// by a symbolic link during the walk.
 type walker struct {
 	root    *os.Root
 	changed int

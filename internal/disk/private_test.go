@@ -45,11 +45,13 @@ func modesOf(t *testing.T, root string, names map[string]fs.FileMode) map[string
 
 func TestRestrictFindsFilesOfOlderVersions(t *testing.T) {
 	before := map[string]fs.FileMode{
-		"./": 0o755, "raft/": 0o755, "raft/snapshots/": 0o755, "raft/snapshots/1/": 0o755, "raft/snapshots/1/state.bin": 0o644,
+		"./": 0o755, "raft/": 0o755, "raft/snapshots/": 0o755,
+		"raft/snapshots/1/": 0o755, "raft/snapshots/1/state.bin": 0o644,
 		"raft/raft.db": 0o600, "lock": 0o644, "history/": 0o700, "history/1": 0o600,
 	}
 	after := map[string]fs.FileMode{
-		"./": 0o700, "raft/": 0o700, "raft/snapshots/": 0o700, "raft/snapshots/1/": 0o700, "raft/snapshots/1/state.bin": 0o600,
+		"./": 0o700, "raft/": 0o700, "raft/snapshots/": 0o700,
+		"raft/snapshots/1/": 0o700, "raft/snapshots/1/state.bin": 0o600,
 		"raft/raft.db": 0o600, "lock": 0o600, "history/": 0o700, "history/1": 0o600,
 	}
 	root := tree(t, before)

@@ -70,7 +70,8 @@ func Check(port int) error {
 	// As in net.Listen, connections in TIME_WAIT do not count.
 	err = os.NewSyscallError("setsockopt", syscall.SetsockoptInt(socket, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
 	if err == nil {
-		err = os.NewSyscallError("bind", syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: port}))
+		err = os.NewSyscallError("bind",
+			syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: port}))
 	}
 	return errors.Join(err, os.NewSyscallError("close", syscall.Close(socket)))
 }

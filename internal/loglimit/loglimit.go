@@ -1,7 +1,8 @@
 // Package loglimit limits how often repeated events are logged.
 //
 // A peer can trigger some events at will, for example by sending a malformed request in a loop. Logging each one would
-// fill the disk and bury everything else. The next line that is logged counts the dropped ones in its "suppressed" field.
+// fill the disk and bury everything else.
+// The next line that is logged counts the dropped ones in its "suppressed" field.
 package loglimit
 
 import (

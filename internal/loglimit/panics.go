@@ -64,6 +64,7 @@ func (p *Panics) Report(request string, value any) {
 	invariants.Repanic(value)
 	p.count.Add(1)
 	if suppressed, ok := p.limiter.Allow("panic"); ok {
-		p.logger.Error("bug: a request handler panicked", "request", request, "panic", value, "stack", string(debug.Stack()), "suppressed", suppressed)
+		p.logger.Error("bug: a request handler panicked",
+			"request", request, "panic", value, "stack", string(debug.Stack()), "suppressed", suppressed)
 	}
 }

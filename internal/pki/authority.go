@@ -75,7 +75,8 @@ func NewAuthority(cluster string, now time.Time) (*Authority, error) {
 // ParseAuthority returns the CA among the PEM certificates that the key belongs to.
 func ParseAuthority(certsPEM, keyPEM []byte) (*Authority, error) {
 	for block, rest := pem.Decode(certsPEM); block != nil; block, rest = pem.Decode(rest) {
-		if pair, err := parseKeyPair(pem.EncodeToMemory(block), keyPEM); err == nil && len(pair.TLS.Leaf.Subject.Organization) == 1 {
+		pair, err := parseKeyPair(pem.EncodeToMemory(block), keyPEM)
+		if err == nil && len(pair.TLS.Leaf.Subject.Organization) == 1 {
 			return &Authority{KeyPair: *pair, Cluster: pair.TLS.Leaf.Subject.Organization[0]}, nil
 		}
 	}

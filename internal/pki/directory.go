@@ -16,8 +16,9 @@ import (
 // RenewBefore is how long before its expiry a certificate is due for renewal.
 const RenewBefore = 60 * day
 
-// Directory is the path of a directory with a CA, and with one subdirectory for each holder (docs/internals/formats/pki.md).
-// Every method can be repeated after an interruption. Only one process may change a directory at a time.
+// Directory is the path of a directory with a CA, and with one subdirectory for each holder
+// (docs/internals/formats/pki.md). Every method can be repeated after an interruption.
+// Only one process may change a directory at a time.
 type Directory string
 
 // Path returns the path of a holder's file. An empty holder selects the CA's files.
@@ -120,7 +121,8 @@ func (d Directory) missing(holders []Holder) (missing []Holder, err error) {
 		}
 		for _, host := range h.Hosts {
 			if certs[0].VerifyHostname(host) != nil {
-				return nil, fmt.Errorf("the existing certificate of %s is not valid for %s; remove %s to get a new one", h.Name, host, d.Path(h.Name, ""))
+				return nil, fmt.Errorf("the existing certificate of %s is not valid for %s; remove %s to get a new one",
+					h.Name, host, d.Path(h.Name, ""))
 			}
 		}
 	}
@@ -148,7 +150,8 @@ func (d Directory) issue(ca *Authority, trusted []*x509.Certificate, h Holder, n
 	if err != nil {
 		return err
 	}
-	return d.write(h.Name, file{CAFile, encodeCertificates(trusted...)}, file{KeystoreFile, slices.Concat(pair.KeyPEM, pair.CertPEM)},
+	return d.write(h.Name, file{CAFile, encodeCertificates(trusted...)},
+		file{KeystoreFile, slices.Concat(pair.KeyPEM, pair.CertPEM)},
 		file{KeyFile, pair.KeyPEM}, file{CertFile, pair.CertPEM})
 }
 
@@ -262,7 +265,8 @@ func (d Directory) List(now time.Time) ([]Entry, error) {
 		entries = append(entries, e)
 	}
 	for _, l := range leaves {
-		e := Entry{Name: l.Name, Identity: "User:CN=" + l.Name, Hosts: l.Hosts, Issuer: l.cert.Issuer.CommonName, Expires: l.cert.NotAfter}
+		e := Entry{Name: l.Name, Identity: "User:CN=" +
+			l.Name, Hosts: l.Hosts, Issuer: l.cert.Issuer.CommonName, Expires: l.cert.NotAfter}
 		if l.role != "" {
 			e.Identity = strings.Trim(fmt.Sprint(l.cert.URIs), "[]")
 		}

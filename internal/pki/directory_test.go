@@ -21,7 +21,9 @@ func must[T any](value T, err error) T {
 
 func newDirectory(t *testing.T) Directory {
 	d := Directory(t.TempDir())
-	must(d.Create(CreateOptions{Cluster: "prod", Holders: []Holder{Client("alice"), Broker(1, "b1", "10.0.0.1"), Combined(2, "n2")}}, start))
+	must(d.Create(CreateOptions{
+		Cluster: "prod", Holders: []Holder{Client("alice"), Broker(1, "b1", "10.0.0.1"), Combined(2, "n2")},
+	}, start))
 	return d
 }
 
@@ -44,7 +46,8 @@ func TestCreateAddsOnlyWhatIsMissing(t *testing.T) {
 	if !slices.Equal(created, []string{"bob"}) || !broker.Equal(certificateOf(d, "broker-1")) {
 		t.Errorf("created %q, want only bob", created)
 	}
-	if !verifies(d, broker, x509.ExtKeyUsageServerAuth) || verifies(d, certificateOf(d, "bob"), x509.ExtKeyUsageServerAuth) {
+	if !verifies(d, broker, x509.ExtKeyUsageServerAuth) ||
+		verifies(d, certificateOf(d, "bob"), x509.ExtKeyUsageServerAuth) {
 		t.Error("a node must be valid as a server, and a client must not")
 	}
 	if mode := must(os.Stat(d.Path("", CAKeyFile))).Mode(); mode != 0o600 {
@@ -68,7 +71,8 @@ func TestCreateRejectsBadInput(t *testing.T) {
 	}
 	before := must(d.List(start))
 	must(0, os.Remove(d.Path("", CAKeyFile)))
-	if _, err := d.Create(CreateOptions{Cluster: "prod"}, start); err == nil || !reflect.DeepEqual(before, must(d.List(start))) {
+	if _, err := d.Create(CreateOptions{Cluster: "prod"}, start); err == nil ||
+		!reflect.DeepEqual(before, must(d.List(start))) {
 		t.Errorf("a CA whose key is offline must stay: %v", err)
 	}
 }
@@ -76,7 +80,8 @@ func TestCreateRejectsBadInput(t *testing.T) {
 func TestRenewReplacesWhatIsDueAndKeepsTheNames(t *testing.T) {
 	d := newDirectory(t)
 	before := must(d.List(start))
-	must(0, os.WriteFile(d.Path("alice", KeyFile), must(os.ReadFile(d.Path("broker-1", KeyFile))), 0o600)) // as after an interruption
+	// As after an interruption.
+	must(0, os.WriteFile(d.Path("alice", KeyFile), must(os.ReadFile(d.Path("broker-1", KeyFile))), 0o600))
 	for _, step := range []struct {
 		days time.Duration
 		want string
@@ -96,7 +101,8 @@ func TestNewCAWithdrawsOldCertificatesInTheLastStep(t *testing.T) {
 	d := newDirectory(t)
 	old := certificateOf(d, "alice")
 	// An interrupted attempt has written a CA without its key.
-	must(0, d.write("", file{CAFile, slices.Concat(must(NewAuthority("prod", start)).CertPEM, must(d.Authority()).CertPEM)}))
+	must(0,
+		d.write("", file{CAFile, slices.Concat(must(NewAuthority("prod", start)).CertPEM, must(d.Authority()).CertPEM)}))
 	must(0, d.NewCA(start))
 	must(0, d.NewCA(start))
 	if n := len(must(readCertificates(d.Path("alice", CAFile)))); n != 2 || d.DropOldCA() == nil {

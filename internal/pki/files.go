@@ -59,7 +59,8 @@ func (d Directory) writeConfigs(h Holder, nodeDir string) error {
 		return err
 	}
 	if h.role == "" {
-		return d.write(h.Name, file{ClientConfigFile, fmt.Appendf(nil, clientConfig, escapeProperty(dir))}, file{KcatConfigFile, fmt.Appendf(nil, kcatConfig, dir)})
+		return d.write(h.Name, file{ClientConfigFile, fmt.Appendf(nil, clientConfig, escapeProperty(dir))},
+			file{KcatConfigFile, fmt.Appendf(nil, kcatConfig, dir)})
 	}
 	if nodeDir != "" {
 		dir = filepath.Clean(nodeDir)

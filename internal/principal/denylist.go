@@ -45,7 +45,8 @@ func ParseDenyList(text string) (DenyList, error) {
 
 // CheckDeniable returns an error for a name that no certificate can have.
 func CheckDeniable(name string) error {
-	if user, isUser := strings.CutPrefix(name, "User:"); isUser && user != "" || isNodeName(name) || keyFingerprint.MatchString(name) {
+	user, isUser := strings.CutPrefix(name, "User:")
+	if isUser && user != "" || isNodeName(name) || keyFingerprint.MatchString(name) {
 		return nil
 	}
 	return fmt.Errorf("%.200q is not skiff://CLUSTER/ROLE/ID, User:NAME or key-sha256:HEX", name)
@@ -66,15 +67,16 @@ func (l DenyList) Covers(peer Peer) (name string, denied bool) {
 		return "", false
 	}
 	for _, name := range peer.Names() {
-		if next, listed := l[name]; listed && (next.Key == "" || next.Key != peer.Key && !peer.NotBefore.After(next.NotBefore)) {
+		next, listed := l[name]
+		if listed && (next.Key == "" || next.Key != peer.Key && !peer.NotBefore.After(next.NotBefore)) {
 			return name, true
 		}
 	}
 	return "", false
 }
 
-// Names returns all names under which the peer's certificate can be denied. They include its whole subject, because each
-// listener may map that to another principal.
+// Names returns all names under which the peer's certificate can be denied. They include its whole subject, because
+// each listener may map that to another principal.
 func (p Peer) Names() []string {
 	names := []string{p.Key, p.Principal.String(), User(p.Subject).String()}
 	for _, n := range p.Nodes {

@@ -67,7 +67,8 @@ func (p NodePolicy) Check(peer Peer, role Role, id int32, clusterAction bool) er
 	if len(peer.Nodes) > 0 && p.Cluster != "" || p.IsSuperUser(peer.Principal) || clusterAction && role == Broker {
 		return nil
 	}
-	return fmt.Errorf("%s may not act as %s: it has no node certificate of this cluster, and is not in super.users", peer.Principal, p.describe(role, id))
+	return fmt.Errorf("%s may not act as %s: it has no node certificate of this cluster, and is not in super.users",
+		peer.Principal, p.describe(role, id))
 }
 
 // CheckServer is Check for a peer that this process has dialed. It accepts a certificate without node names, because
@@ -80,7 +81,8 @@ func (p NodePolicy) CheckServer(peer Peer, role Role, id int32) error {
 	case len(peer.Nodes) > 0 && !slices.ContainsFunc(peer.Nodes, matches):
 		return fmt.Errorf("the certificate of %s may not act as %s", peer.Nodes[0], p.describe(role, id))
 	case len(peer.Nodes) == 0 && p.RequireName:
-		return fmt.Errorf("%s may not act as %s: node.identity=certificate requires a node name in its certificate", peer.Principal, p.describe(role, id))
+		return fmt.Errorf("%s may not act as %s: node.identity=certificate requires a node name in its certificate",
+			peer.Principal, p.describe(role, id))
 	}
 	return nil
 }
@@ -138,7 +140,8 @@ func NodesOf(certificate *x509.Certificate) ([]Node, error) {
 		id, err := strconv.ParseUint(number, 10, 31)
 		n := Node{Cluster: uri.Host, Role: Role(role), ID: int32(id)}
 		if err != nil || n.Cluster == "" || n.Role != Controller && n.Role != Broker || n.String() != uri.String() {
-			return nil, fmt.Errorf("certificate name %q is neither skiff://CLUSTER/controller/ID nor skiff://CLUSTER/broker/ID", uri)
+			return nil, fmt.Errorf(
+				"certificate name %q is neither skiff://CLUSTER/controller/ID nor skiff://CLUSTER/broker/ID", uri)
 		}
 		nodes = append(nodes, n)
 	}

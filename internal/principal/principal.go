@@ -56,7 +56,8 @@ func ParseSuperUsers(text string) ([]string, error) {
 
 // keywords are the attribute types that RFC 2253 writes by name.
 var keywords = map[string]string{
-	"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.9": "STREET", "2.5.4.10": "O", "2.5.4.11": "OU",
+	"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST",
+	"2.5.4.9": "STREET", "2.5.4.10": "O", "2.5.4.11": "OU",
 	"0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
 }
 
@@ -68,8 +69,8 @@ type attribute struct {
 // attributeSET is a relative distinguished name. Package asn1 decodes a type with this suffix as a SET.
 type attributeSET []attribute
 
-// DistinguishedName formats the DER-encoded subject of a certificate as Java's X500Principal.getName does (RFC 2253), so
-// that ACLs written for Kafka match. Go's pkix.Name.String reorders the attributes and knows other keywords.
+// DistinguishedName formats the DER-encoded subject of a certificate as Java's X500Principal.getName does (RFC 2253),
+// so that ACLs written for Kafka match. Go's pkix.Name.String reorders the attributes and knows other keywords.
 func DistinguishedName(rawSubject []byte) (string, error) {
 	var sequence []attributeSET
 	rest, err := asn1.Unmarshal(rawSubject, &sequence)

@@ -43,7 +43,10 @@ func TestNamesAndRulesEqualKafkas(t *testing.T) {
 }
 
 func TestInvalidRulesAreRejected(t *testing.T) {
-	for _, text := range []string{"default", "DEFAULT/L", "RULE:a/b", "RULE:a/b/LU", "RULE:(?!admin).*/x/", "RULE:a)(b/x/", "RULE:a/$/", "RULE:a/${b}/", "RULE:[a-z&&b]/x/", "RULE:[a[b]]/x/"} {
+	for _, text := range []string{
+		"default", "DEFAULT/L", "RULE:a/b", "RULE:a/b/LU", "RULE:(?!admin).*/x/",
+		"RULE:a)(b/x/", "RULE:a/$/", "RULE:a/${b}/", "RULE:[a-z&&b]/x/", "RULE:[a[b]]/x/",
+	} {
 		if _, err := ParseRules(text); err == nil {
 			t.Errorf("%q was accepted", text)
 		}
@@ -63,7 +66,8 @@ func TestMalformedNodeNamesAreRejected(t *testing.T) {
 	for name, valid := range map[string]bool{
 		"skiff://prod/broker/0": true, "spiffe://prod/anything": true,
 		"skiff://prod/broker/-1": false, "skiff://prod/broker/01": false, "skiff://prod/broker/4294967297": false,
-		"skiff://prod/admin/1": false, "skiff:///broker/1": false, "skiff://x@prod/broker/1": false, "skiff://prod/broker/1?x": false,
+		"skiff://prod/admin/1": false, "skiff:///broker/1": false,
+		"skiff://x@prod/broker/1": false, "skiff://prod/broker/1?x": false,
 	} {
 		uri, _ := url.Parse(name)
 		if _, err := NodesOf(&x509.Certificate{URIs: []*url.URL{uri}}); (err == nil) != valid {
@@ -83,8 +87,9 @@ func TestWhoMayActAsANode(t *testing.T) {
 		// broker and controller say whether the peer may act as node 1 in that role.
 		clusterAction, broker, controller bool
 	}{
-		"its own name":              {policy: strict, peer: peer("a", Node{"prod", Broker, 1}), broker: true},
-		"both roles":                {policy: strict, peer: peer("a", Node{"prod", Broker, 1}, Node{"prod", Controller, 1}), broker: true, controller: true},
+		"its own name": {policy: strict, peer: peer("a", Node{"prod", Broker, 1}), broker: true},
+		"both roles": {policy: strict, peer: peer("a", Node{"prod", Broker, 1},
+			Node{"prod", Controller, 1}), broker: true, controller: true},
 		"another id":                {policy: usual, peer: peer("root", Node{"prod", Broker, 2}), clusterAction: true},
 		"another cluster":           {policy: usual, peer: peer("root", Node{"test", Broker, 1}), clusterAction: true},
 		"a client":                  {policy: usual, peer: peer("a")},

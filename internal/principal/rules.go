@@ -118,7 +118,8 @@ func (rules Rules) Apply(name string) (string, error) {
 var posixClasses = []string{"ASCII", "Alnum", "Alpha", "Blank", "Cntrl", "Digit", "Graph", "Lower", "Print", "Punct", "Space", "Upper", "XDigit"}
 
 // patternPart matches the quotations, escapes and brackets of a pattern. A ] directly after the [ is a character.
-var patternPart = regexp.MustCompile(`\\Q.*?(?:\\E|$)|\\[pP]\{\w+\}|\\u[[:xdigit:]]{4}|\\.|\[:\^?[a-z]+:\]|\[\^?\]?|\]|&&`)
+var patternPart = regexp.MustCompile(
+	`\\Q.*?(?:\\E|$)|\\[pP]\{\w+\}|\\u[[:xdigit:]]{4}|\\.|\[:\^?[a-z]+:\]|\[\^?\]?|\]|&&`)
 
 // translatePattern converts a regular expression of Java to RE2. It refuses what RE2 would accept with another meaning.
 func translatePattern(pattern string) (translated string, err error) {
@@ -127,7 +128,8 @@ func translatePattern(pattern string) (translated string, err error) {
 		opens := part[0] == '[' && !strings.HasPrefix(part, "[:")
 		switch {
 		case inClass && (opens || part == "&&"):
-			err = errors.New(`RE2 has no [ or && within a character class; list the characters in one class, or write \[ for a bracket`)
+			err = errors.New(
+				`RE2 has no [ or && within a character class; list the characters in one class, or write \[ for a bracket`)
 		case opens || part == "]":
 			inClass = opens
 		case strings.HasPrefix(part, `\u`):

@@ -20,8 +20,8 @@ func For(ctx context.Context, d time.Duration) bool {
 // spreadItems is the number of items between two pauses of Spread. A visit to that many partitions takes about 0.2 ms.
 const spreadItems = 512
 
-// Spread yields the items of a list, and pauses for a millisecond after every few hundred. It is for periodic work on all
-// partitions, which would otherwise keep a core from requests for many milliseconds. The caller must hold no lock.
+// Spread yields the items of a list, and pauses for a millisecond after every few hundred. It is for periodic work on
+// all partitions, which would otherwise keep a core from requests for many milliseconds. The caller must hold no lock.
 func Spread[T any](list []T) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		for i, item := range list {

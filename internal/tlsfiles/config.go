@@ -91,10 +91,12 @@ func ParseConfig(lookup func(key string) (string, bool)) (Config, error) {
 		return Config{}, err
 	}
 	c := Config{
-		Key:             Source{File: cmp.Or(get("tls.key.file"), get("ssl.keystore.location")), Text: get("ssl.keystore.key"), Password: get("ssl.keystore.password")},
-		Chain:           Source{File: get("tls.cert.file"), Text: get("ssl.keystore.certificate.chain")},
-		KeyPassword:     get("ssl.key.password"),
-		Trust:           Source{File: cmp.Or(get("tls.ca.file"), get("ssl.truststore.location")), Text: get("ssl.truststore.certificates"), Password: get("ssl.truststore.password")},
+		Key: Source{File: cmp.Or(get("tls.key.file"),
+			get("ssl.keystore.location")), Text: get("ssl.keystore.key"), Password: get("ssl.keystore.password")},
+		Chain:       Source{File: get("tls.cert.file"), Text: get("ssl.keystore.certificate.chain")},
+		KeyPassword: get("ssl.key.password"),
+		Trust: Source{File: cmp.Or(get("tls.ca.file"),
+			get("ssl.truststore.location")), Text: get("ssl.truststore.certificates"), Password: get("ssl.truststore.password")},
 		AllowDNChanges:  strings.EqualFold(get("ssl.allow.dn.changes"), "true"),
 		AllowSANChanges: strings.EqualFold(get("ssl.allow.san.changes"), "true"),
 	}
@@ -205,7 +207,8 @@ func (c *Config) parseSuites(text string) error {
 		return &KeyError{key, "no listed suite is supported with the enabled protocols", "remove the key to use the default suites"}
 	}
 	if c.MaxVersion == tls.VersionTLS13 && missing13 != nil {
-		return &KeyError{key, "Go cannot turn off single suites of TLS 1.3", "add " + strings.Join(missing13, ",") + ", or set ssl.enabled.protocols=TLSv1.2"}
+		return &KeyError{key, "Go cannot turn off single suites of TLS 1.3", "add " +
+			strings.Join(missing13, ",") + ", or set ssl.enabled.protocols=TLSv1.2"}
 	}
 	return nil
 }

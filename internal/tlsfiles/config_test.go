@@ -29,7 +29,8 @@ func wantError(t *testing.T, err error, text string) {
 // testdata/generate.sh made the files with keytool and openssl. They are only decoded, so the date does not matter.
 func TestKafkasStoresAreReadUnchanged(t *testing.T) {
 	for file, want := range map[string]struct{ keys, chain int }{
-		"keystore.jks": {1, 2}, "keystore.p12": {1, 2}, "encrypted.pem": {1, 1}, "truststore.jks": {}, "truststore.p12": {}, "ca.pem": {},
+		"keystore.jks": {1, 2}, "keystore.p12": {1, 2}, "encrypted.pem": {1, 1},
+		"truststore.jks": {}, "truststore.p12": {}, "ca.pem": {},
 	} {
 		t.Run(file, func(t *testing.T) {
 			data, err := os.ReadFile("testdata/" + file)
@@ -41,7 +42,8 @@ func TestKafkasStoresAreReadUnchanged(t *testing.T) {
 			if err := d.decode(data); err != nil || len(d.keys) != want.keys || len(d.certificates) == 0 {
 				t.Fatalf("%d keys and %d certificates: %v", len(d.keys), len(d.certificates), err)
 			}
-			if c := new(credentials); d.wantKey && (!c.setPair(d.keys[0], d.certificates) || len(c.chain) != want.chain || subject(c.chain[0]) != "CN=node") {
+			if c := new(credentials); d.wantKey &&
+				(!c.setPair(d.keys[0], d.certificates) || len(c.chain) != want.chain || subject(c.chain[0]) != "CN=node") {
 				t.Errorf("the chain is wrong; it has %d certificates", len(c.chain))
 			}
 			if d.source.Password, d.keyPassword = "wrong", "wrong"; file != "ca.pem" {
@@ -69,7 +71,8 @@ func TestSettingsThatCannotBeEnforcedAreRejected(t *testing.T) {
 
 func TestSettingsOnlyNarrowTheDefaults(t *testing.T) {
 	c, err := parse("ssl.enabled.protocols=TLSv1,TLSv1.2,TLSv1.3;ssl.cipher.suites=TLS_DHE_RSA_WITH_AES_256_GCM_SHA384, TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384")
-	if err != nil || c.MinVersion != tls.VersionTLS12 || c.MaxVersion != tls.VersionTLS12 || len(c.CipherSuites) != 1 || c.SkipHostCheck {
+	if err != nil || c.MinVersion != tls.VersionTLS12 ||
+		c.MaxVersion != tls.VersionTLS12 || len(c.CipherSuites) != 1 || c.SkipHostCheck {
 		t.Errorf("got %+v, %v", c, err)
 	}
 }

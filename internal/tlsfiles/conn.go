@@ -180,7 +180,9 @@ func (c *Conn) identify(check func([]*x509.Certificate) (principal.Peer, error))
 		if err == nil && len(state.PeerCertificates) > 0 {
 			if err = c.store.CheckDenied(peer); err != nil && c.usage == x509.ExtKeyUsageServerAuth {
 				err = &tls.CertificateVerificationError{
-					UnverifiedCertificates: state.PeerCertificates, Err: fmt.Errorf("%w; if a restore has removed it from that list, see docs/operate/recovery.md", err),
+					UnverifiedCertificates: state.PeerCertificates,
+					Err: fmt.Errorf(
+						"%w; if a restore has removed it from that list, see docs/operate/recovery.md", err),
 				}
 			}
 		}
@@ -241,8 +243,9 @@ func Explain(err error) error {
 // reconnectBefore is how long before its old certificate expires a dialer reconnects with the renewed one.
 const reconnectBefore = time.Hour
 
-// KeepAfterExpiry marks the peer as a node of the cluster. Its connection then outlives its certificate, with a warning,
-// because a forgotten renewal must not stop replication or the quorum (docs/internals/design/security.md#expiry).
+// KeepAfterExpiry marks the peer as a node of the cluster. Its connection then outlives its certificate, with a
+// warning, because a forgotten renewal must not stop replication or the quorum
+// (docs/internals/design/security.md#expiry).
 //
 // It does nothing if the certificate is only for clients and has no node name. Its holder may be a super user, who can
 // pose as a node.
@@ -254,7 +257,8 @@ func (c *Conn) KeepAfterExpiry() {
 
 func onlyForClients(leaf *x509.Certificate) bool {
 	usages := leaf.ExtKeyUsage
-	return len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageServerAuth) && !slices.Contains(usages, x509.ExtKeyUsageAny)
+	return len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageServerAuth) &&
+		!slices.Contains(usages, x509.ExtKeyUsageAny)
 }
 
 // watchExpiry arranges to close an accepted connection when the client's certificate or its CA expires.
@@ -271,7 +275,8 @@ func (c *Conn) watchExpiry() {
 	c.expiry = time.AfterFunc(time.Until(expires), func() {
 		fields := []any{"principal", c.Peer.Principal.String(), "address", c.RemoteAddr().String(), "expired", expires.Format(time.RFC3339)}
 		if c.node.Load() {
-			c.store.limited.Warn("a node's certificate has expired; it keeps this connection, but cannot open another", append(fields, "fix", "run `skiff pki renew`, and install the files on that node")...)
+			c.store.limited.Warn("a node's certificate has expired; it keeps this connection, but cannot open another",
+				append(fields, "fix", "run `skiff pki renew`, and install the files on that node")...)
 			return
 		}
 		c.store.limited.Warn("closed a connection because the client's certificate has expired", fields...)
@@ -290,7 +295,8 @@ func firstExpiry(path []*x509.Certificate) time.Time {
 }
 
 // closeOutdated closes the dialed connections that were opened with a certificate that is about to expire and has been
-// renewed. Their owners reconnect with the new one. A connection stays if the server's certificate would now be refused.
+// renewed. Their owners reconnect with the new one.
+// A connection stays if the server's certificate would now be refused.
 func (s *Store) closeOutdated() {
 	current := s.current.Load()
 	for _, c := range s.openConns() {

@@ -53,7 +53,8 @@ func (c *Config) load(f files) (*credentials, error) {
 	case c.Trust.IsSet():
 		return nil, trust.explainMissing(fmt.Errorf("%s contains no CA certificate", c.Trust))
 	case c.ClientAuth != tls.NoClientCert:
-		return nil, errors.New("client certificates cannot be checked without a CA; set tls.ca.file or ssl.truststore.location")
+		return nil, errors.New(
+			"client certificates cannot be checked without a CA; set tls.ca.file or ssl.truststore.location")
 	}
 	if !c.Key.IsSet() {
 		loaded.status = loaded.describe()
@@ -77,8 +78,8 @@ func (c *Config) load(f files) (*credentials, error) {
 	return loaded, nil
 }
 
-// setPair finds the certificate of the key and its issuers, and reports whether there is one. Java's stores have no fixed
-// order, often contain the CA twice, and may contain unrelated CAs.
+// setPair finds the certificate of the key and its issuers, and reports whether there is one. Java's stores have no
+// fixed order, often contain the CA twice, and may contain unrelated CAs.
 func (c *credentials) setPair(key any, certificates []*x509.Certificate) bool {
 	signer, ok := key.(crypto.Signer)
 	leaf := slices.IndexFunc(certificates, func(certificate *x509.Certificate) bool {
@@ -107,21 +108,25 @@ func (c *Config) checkOwn(loaded *credentials) error {
 	leaf, now := loaded.pair.Leaf, time.Now()
 	switch {
 	case now.After(leaf.NotAfter) && !c.OpensExpired:
-		return fmt.Errorf("the certificate expired at %s; renew it, for example with `skiff pki renew`", leaf.NotAfter.Format(time.RFC3339))
+		return fmt.Errorf("the certificate expired at %s; renew it, for example with `skiff pki renew`",
+			leaf.NotAfter.Format(time.RFC3339))
 	case now.Before(leaf.NotBefore):
-		return fmt.Errorf("the certificate is not valid before %s; check this machine's clock", leaf.NotBefore.Format(time.RFC3339))
+		return fmt.Errorf("the certificate is not valid before %s; check this machine's clock",
+			leaf.NotBefore.Format(time.RFC3339))
 	case !c.BetweenNodes:
 		return nil
 	}
 	if _, err := loaded.verify(loaded.chain, x509.ExtKeyUsageAny); err != nil {
-		return fmt.Errorf("other nodes would reject the certificate: %w; first add its CA to the truststore of every node", err)
+		return fmt.Errorf(
+			"other nodes would reject the certificate: %w; first add its CA to the truststore of every node", err)
 	}
 	if c.ClientAuth == tls.NoClientCert {
 		return nil
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		if _, err := loaded.verify(loaded.chain, usage); err != nil {
-			return fmt.Errorf("other nodes would reject the certificate: %w; a node needs the usages serverAuth and clientAuth", err)
+			return fmt.Errorf(
+				"other nodes would reject the certificate: %w; a node needs the usages serverAuth and clientAuth", err)
 		}
 	}
 	return nil
@@ -140,11 +145,13 @@ func (c *Config) checkSameIdentity(old, next *credentials) error {
 	}
 	before, after := old.pair.Leaf, next.pair.Leaf
 	if !c.AllowDNChanges && subject(before) != subject(after) {
-		return fmt.Errorf("the subject changes from %q to %q; restart the process, or set ssl.allow.dn.changes=true", subject(before), subject(after))
+		return fmt.Errorf("the subject changes from %q to %q; restart the process, or set ssl.allow.dn.changes=true",
+			subject(before), subject(after))
 	}
 	for _, name := range alternativeNames(before) {
 		if !c.AllowSANChanges && !slices.Contains(alternativeNames(after), name) {
-			return fmt.Errorf("the new certificate lacks the name %s; restart the process, or set ssl.allow.san.changes=true", name)
+			return fmt.Errorf(
+				"the new certificate lacks the name %s; restart the process, or set ssl.allow.san.changes=true", name)
 		}
 	}
 	return nil

@@ -62,7 +62,8 @@ type derivation struct {
 }
 
 func parseDerivation(algorithm pkix.AlgorithmIdentifier) (d derivation, err error) {
-	if err = unmarshal(algorithm.Parameters.FullBytes, &d); err == nil && (d.Iterations < 1 || d.Iterations > iterationsMax) {
+	err = unmarshal(algorithm.Parameters.FullBytes, &d)
+	if err == nil && (d.Iterations < 1 || d.Iterations > iterationsMax) {
 		err = fmt.Errorf("the encryption has %d iterations, want 1 to %d", d.Iterations, iterationsMax)
 	}
 	return d, err
@@ -73,8 +74,8 @@ func unmarshal(der []byte, value any) error {
 	return err
 }
 
-// decryptKey reads an encrypted PKCS8 key. The library has only PBES2, which Kafka on Java 17 cannot read in PEM. It also
-// misreads the key length that keytool puts into the parameters of PBKDF2.
+// decryptKey reads an encrypted PKCS8 key. The library has only PBES2, which Kafka on Java 17 cannot read in PEM. It
+// also misreads the key length that keytool puts into the parameters of PBKDF2.
 func decryptKey(der []byte, password string) (any, error) {
 	var key struct {
 		Algorithm pkix.AlgorithmIdentifier
@@ -173,7 +174,8 @@ func derivePBES2(algorithm pkix.AlgorithmIdentifier, password string) (key, iv [
 	}
 	newHash, keyBytes := pbkdf2Hashes[d.Hash.Algorithm.String()], aesKeyBytes[parameters.Cipher.Algorithm.String()]
 	if newHash == nil || keyBytes == 0 {
-		return nil, nil, fmt.Errorf("the cipher %s with the hash %s is not supported", parameters.Cipher.Algorithm, d.Hash.Algorithm)
+		return nil, nil, fmt.Errorf("the cipher %s with the hash %s is not supported",
+			parameters.Cipher.Algorithm, d.Hash.Algorithm)
 	}
 	key, err = pbkdf2.Key(newHash, password, d.Salt, d.Iterations, keyBytes)
 	return key, parameters.Cipher.Parameters.Bytes, err

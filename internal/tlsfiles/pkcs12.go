@@ -35,8 +35,8 @@ type attribute struct {
 	Values asn1.RawValue `asn1:"set"`
 }
 
-// decodePKCS12 uses the library, which also checks the password and the checksum. But the library reads only a file with
-// one key, or with nothing but trusted certificates, and it cannot list entries. So other files are read here.
+// decodePKCS12 uses the library, which also checks the password and the checksum. But the library reads only a file
+// with one key, or with nothing but trusted certificates, and it cannot list entries. So other files are read here.
 func (d *decoder) decodePKCS12(data []byte) (err error) {
 	if d.wantKey {
 		var key any
@@ -59,8 +59,8 @@ func (d *decoder) decodePKCS12(data []byte) (err error) {
 	return err
 }
 
-// addBag reads one entry. As in Java, a truststore consists of the trusted entries and the certificates of the keys. The
-// CAs in the chain of a key are not trusted.
+// addBag reads one entry. As in Java, a truststore consists of the trusted entries and the certificates of the keys.
+// The CAs in the chain of a key are not trusted.
 func (d *decoder) addBag(bag typedValue) error {
 	trusted := slices.ContainsFunc(bag.Attributes, func(a attribute) bool {
 		return a.Type.String() == oidJavaTrusted || a.Type.String() == oidLocalKeyID

@@ -24,8 +24,8 @@ const unverifiedMax = 256
 // DialFunc connects to host:port.
 type DialFunc = func(ctx context.Context, address string) (net.Conn, error)
 
-// QuorumDialer returns a function that connects to a quorum port with dial, and adds TLS. If dial is nil it uses TCP. If
-// s is nil the connection stays plaintext.
+// QuorumDialer returns a function that connects to a quorum port with dial, and adds TLS. If dial is nil it uses TCP.
+// If s is nil the connection stays plaintext.
 //
 // gRPC clients pass the result to grpc.WithContextDialer, with insecure credentials. gRPC's own credentials cannot dial
 // again, which [Config.Optional] needs for a peer without TLS.

@@ -102,7 +102,8 @@ func (d *decoder) withFix(err error) error {
 	case d.wantKey:
 		return fmt.Errorf("%w; check ssl.keystore.password and ssl.key.password, or extract one key: keytool -importkeystore -srckeystore %s -srcalias ALIAS -destkeystore new.p12", err, d.source)
 	}
-	return fmt.Errorf("%w; check ssl.truststore.password, or convert the file: keytool -list -rfc -keystore %s > ca.pem", err, d.source)
+	return fmt.Errorf("%w; check ssl.truststore.password, or convert the file: keytool -list -rfc -keystore %s > ca.pem",
+		err, d.source)
 }
 
 const pemStart = "-----BEGIN "

@@ -28,7 +28,8 @@ func TestPEMKeysWithTheCiphersOfJava17AreRead(t *testing.T) {
 func TestAStoreTrustsWhatJavaTrusts(t *testing.T) {
 	for source, want := range map[Source]string{
 		stored("keystore.p12"): "CN=ca CN=node", stored("keystore.jks"): "CN=ca CN=node", stored("openssl.p12"): "CN=node",
-		stored("mixed.p12"): "CN=node CN=other", stored("mixed-java8.p12"): "CN=node CN=other", stored("mixed.jks"): "CN=node CN=other",
+		stored("mixed.p12"):       "CN=node CN=other",
+		stored("mixed-java8.p12"): "CN=node CN=other", stored("mixed.jks"): "CN=node CN=other",
 		stored("twokeys.p12"): "CN=node CN=other CN=second", {File: "testdata/truststore.jks"}: "CN=ca",
 	} {
 		s, err := Open(Config{Trust: source}, nil)

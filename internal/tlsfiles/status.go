@@ -37,7 +37,8 @@ type Certificate struct {
 }
 
 func describe(c *x509.Certificate) Certificate {
-	return Certificate{Subject: subject(c), Names: alternativeNames(c), Fingerprint: fmt.Sprintf("%x", sha256.Sum256(c.Raw)), NotAfter: c.NotAfter}
+	return Certificate{Subject: subject(c), Names: alternativeNames(c), Fingerprint: fmt.Sprintf("%x",
+		sha256.Sum256(c.Raw)), NotAfter: c.NotAfter}
 }
 
 func subject(c *x509.Certificate) string {

@@ -70,7 +70,8 @@ func Open(config Config, logger hclog.Logger) (*Store, error) {
 		return nil, err
 	}
 	if leaf := loaded.pair.Leaf; leaf != nil && time.Now().After(leaf.NotAfter) {
-		logger.Warn("the certificate of a listener has expired", "expired", leaf.NotAfter.Format(time.RFC3339), "fix", "replace the files; no restart is needed")
+		logger.Warn("the certificate of a listener has expired",
+			"expired", leaf.NotAfter.Format(time.RFC3339), "fix", "replace the files; no restart is needed")
 	}
 	s.config.OpensExpired = false // for the reloads
 	s.current.Store(loaded)
@@ -115,17 +116,21 @@ func (s *Store) CheckSelf(role principal.Role, id int32) error {
 
 // Watch calls Reload at the configured interval and for each signal, until ctx ends. It also warns of expiry.
 //
-// It polls because file notifications are unreliable here: Kubernetes replaces a symbolic link two levels above the file.
+// It polls because file notifications are unreliable here: Kubernetes replaces a symbolic link two levels above the
+// file.
 func (s *Store) Watch(ctx context.Context, signals <-chan os.Signal) {
 	ticker := time.NewTicker(cmp.Or(s.config.ReloadInterval, defaultReloadInterval))
 	defer ticker.Stop()
 	hourly, daily := loglimit.New(s.logger, time.Hour), loglimit.New(s.logger, 24*time.Hour)
 	for {
 		if s.config.Optional {
-			hourly.Warn("controller.tls=accept gives no protection", "fix", "set controller.tls=required when skiff_plaintext_peers and skiff_unverified_peers are 0 on all quorum nodes")
+			hourly.Warn("controller.tls=accept gives no protection",
+				"fix",
+				"set controller.tls=required when skiff_plaintext_peers and skiff_unverified_peers are 0 on all quorum nodes")
 		}
 		if expires := s.current.Load().status.Expires; !expires.IsZero() && time.Until(expires) < ExpiryWarning {
-			daily.Warn("TLS certificate or its CA expires soon", "expires", expires.Format(time.RFC3339), "fix", "replace the files, for example with `skiff pki renew`; no restart is needed")
+			daily.Warn("TLS certificate or its CA expires soon", "expires", expires.Format(time.RFC3339),
+				"fix", "replace the files, for example with `skiff pki renew`; no restart is needed")
 		}
 		select {
 		case <-ctx.Done():
@@ -188,7 +193,8 @@ func (s *Store) Reload() error {
 	if f.trust != old.files.trust {
 		closed = s.closeUnverified(next)
 	}
-	s.logger.Info("TLS certificates reloaded", "expires", next.status.Expires.Format(time.RFC3339), "cas", len(next.cas), "closed_connections", closed)
+	s.logger.Info("TLS certificates reloaded",
+		"expires", next.status.Expires.Format(time.RFC3339), "cas", len(next.cas), "closed_connections", closed)
 	return nil
 }
 
@@ -208,8 +214,8 @@ func (s *Store) closeUnverified(current *credentials) (closed int) {
 	return closed
 }
 
-// Deny replaces the denials of the cluster's metadata in all stores, and closes the connections that they cover. It does
-// not block. The caller must not modify list afterwards.
+// Deny replaces the denials of the cluster's metadata in all stores, and closes the connections that they cover. It
+// does not block. The caller must not modify list afterwards.
 func (set Set) Deny(list principal.DenyList) {
 	for _, s := range set {
 		s.denied.Store(&list)

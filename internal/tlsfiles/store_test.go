@@ -32,7 +32,8 @@ func open(t *testing.T, ca *pkitest.CA, changes ...func(*x509.Certificate)) *Sto
 	t.Helper()
 	f := ca.Write(t.TempDir(), ca.Issue(broker, changes...))
 	s, err := Open(Config{
-		Key: Source{File: f.Key}, Chain: Source{File: f.Cert}, Trust: Source{File: f.CA}, ClientAuth: tls.RequireAndVerifyClientCert, BetweenNodes: true,
+		Key: Source{File: f.Key}, Chain: Source{File: f.Cert}, Trust: Source{File: f.CA},
+		ClientAuth: tls.RequireAndVerifyClientCert, BetweenNodes: true,
 	}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -158,7 +159,8 @@ func TestChangingTheCAClosesOnlyConnectionsOfTheOldOne(t *testing.T) {
 	_, err = ofNext.Write([]byte{1})
 	wantError(t, err, "")
 	if len(server.conns) != 4 {
-		t.Errorf("the server has %d connections, want the 4 that were made with the client's new certificate", len(server.conns))
+		t.Errorf("the server has %d connections, want the 4 that were made with the client's new certificate",
+			len(server.conns))
 	}
 }
 

@@ -111,7 +111,8 @@ func Dial(ctx context.Context, address string, opts Options) (*Conn, error) {
 
 // NewConn returns a Conn that takes ownership of nc. It ignores opts.Dial and opts.TLS.
 func NewConn(nc net.Conn, opts Options) *Conn {
-	c := &Conn{opts: opts.withDefaults(), nc: nc, br: bufio.NewReader(nc), inUse: make(chan struct{}, 1), closed: make(chan struct{})}
+	c := &Conn{opts: opts.withDefaults(), nc: nc, br: bufio.NewReader(nc), inUse: make(chan struct{},
+		1), closed: make(chan struct{})}
 	c.inUse <- struct{}{}
 	return c
 }
@@ -127,8 +128,8 @@ func newFrame() *[]byte { return new([]byte) }
 // framePool holds the response buffers of Do.
 var framePool = sync.Pool{New: func() any { return new([]byte) }}
 
-// Do is like Request, but reads the response into a pooled buffer and passes it to use, which must not keep any of its byte
-// slices. Do acquires the buffer only when the response arrives, so a long poll holds no memory.
+// Do is like Request, but reads the response into a pooled buffer and passes it to use, which must not keep any of its
+// byte slices. Do acquires the buffer only when the response arrives, so a long poll holds no memory.
 func (c *Conn) Do(ctx context.Context, req kmsg.Request, use func(kmsg.Response) error) error {
 	var frame *[]byte
 	resp, err := c.request(ctx, req, func() *[]byte {
@@ -158,7 +159,8 @@ func (c *Conn) request(ctx context.Context, req kmsg.Request, buffer func() *[]b
 	resp, err := c.exchange(ctx, req, buffer)
 	if err != nil {
 		_ = c.Close() // err is the more useful error
-		return nil, fmt.Errorf("%s v%d to %s: %w", kmsg.NameForKey(req.Key()), req.GetVersion(), c.nc.RemoteAddr(), tlsfiles.Explain(err))
+		return nil, fmt.Errorf("%s v%d to %s: %w",
+			kmsg.NameForKey(req.Key()), req.GetVersion(), c.nc.RemoteAddr(), tlsfiles.Explain(err))
 	}
 	return resp, nil
 }
@@ -253,7 +255,8 @@ func connectTLS(ctx context.Context, nc net.Conn, address string, opts Options) 
 
 // maybeLogIn runs a SASL exchange if the connection needs one. The caller must hold inUse.
 func (c *Conn) maybeLogIn(ctx context.Context) error {
-	if c.opts.SASL == nil || !c.loggedIn.IsZero() && (c.sessionMs <= 0 || time.Since(c.loggedIn).Milliseconds() < c.sessionMs/4*3) {
+	if c.opts.SASL == nil ||
+		!c.loggedIn.IsZero() && (c.sessionMs <= 0 || time.Since(c.loggedIn).Milliseconds() < c.sessionMs/4*3) {
 		return nil
 	}
 	c.loggedIn = time.Now()

@@ -78,7 +78,8 @@ func DecodeRequest(req kmsg.Request, rest []byte) error {
 // FormatRequest returns a whole frame that carries req: size, header and body.
 func FormatRequest(req kmsg.Request, clientID string, correlationID int32) []byte {
 	const typicalBytes = 256 // a Fetch for a few partitions
-	return kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID)).AppendRequest(make([]byte, 0, typicalBytes), req, correlationID)
+	return kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID)).AppendRequest(make([]byte, 0, typicalBytes),
+		req, correlationID)
 }
 
 // AppendResponse appends a whole frame that carries resp: size, header and body.

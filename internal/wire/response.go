@@ -14,18 +14,18 @@ import (
 // few bytes is cheaper than two more elements in a writev(2).
 const inlineRecordsMax = 1 << 10
 
-// placeholder stands in for records while a response is encoded. It is random and never sent, so a client cannot make it
-// appear anywhere else in a response.
+// placeholder stands in for records while a response is encoded. It is random and never sent, so a client cannot make
+// it appear anywhere else in a response.
 var placeholder = []byte(rand.Text())
 
-// EncodeResponse returns the same bytes as [AppendResponse], in several parts, and their total size. The parts refer to the
-// records of a Fetch response instead of copying them. Everything else is encoded into buf, which must be empty.
+// EncodeResponse returns the same bytes as [AppendResponse], in several parts, and their total size. The parts refer to
+// the records of a Fetch response instead of copying them. Everything else is encoded into buf, which must be empty.
 //
 // If absent is not nil, it is called with each records field in turn. A positive result is the size of records that the
 // caller sends itself. They count in size, and their part is nil.
 //
-// kmsg can only encode into one slice. A hand-written encoder would have to track every version of Fetch, so instead kmsg
-// encodes placeholders, and the result is split at each of them.
+// kmsg can only encode into one slice. A hand-written encoder would have to track every version of Fetch, so instead
+// kmsg encodes placeholders, and the result is split at each of them.
 func EncodeResponse(buf []byte, resp kmsg.Response, correlationID int32, absent func(records *[]byte) int) (parts net.Buffers, size int) {
 	type cut struct {
 		field          *[]byte

@@ -18,6 +18,6 @@ type VersionRange struct {
 // Contains reports whether v is in the range.
 func (r VersionRange) Contains(v int16) bool { return r.Min <= v && v <= r.Max }
 
-// NextSessionEpoch returns the fetch session epoch that follows epoch. It wraps around to 1, because 0 and -1 have special
-// meanings (KIP-227).
+// NextSessionEpoch returns the fetch session epoch that follows epoch. It wraps around to 1, because 0 and -1 have
+// special meanings (KIP-227).
 func NextSessionEpoch(epoch int32) int32 { return max(epoch+1, 1) }

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// generateDocs writes completions, configuration files and man pages to the work directory. They come from the binary's own
-// output, so they cannot become outdated.
+// generateDocs writes completions, configuration files and man pages to the work directory. They come from the binary's
+// own output, so they cannot become outdated.
 func (r *release) generateDocs() error {
 	for _, shell := range []string{"bash", "zsh", "fish"} {
 		script, err := r.skiff("completion", shell)

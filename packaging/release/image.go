@@ -33,7 +33,8 @@ func (r *release) imageConfig() v1.Config {
 		Volumes:      map[string]struct{}{"/var/lib/skiff": {}},
 		Healthcheck: &v1.HealthConfig{
 			// A compose file that sets only its own test inherits the rest. So the timeout stays the engine's default.
-			Test: []string{"CMD", "skiff", "health", "--if-node"}, Interval: 5 * time.Second, StartPeriod: time.Minute, Retries: 3,
+			Test:     []string{"CMD", "skiff", "health", "--if-node"},
+			Interval: 5 * time.Second, StartPeriod: time.Minute, Retries: 3,
 		},
 		Labels: map[string]string{
 			"org.opencontainers.image.title":       "Skiff",
@@ -69,16 +70,18 @@ func (r *release) image(arch string) (v1.Image, error) {
 		return nil, err
 	}
 	created := v1.Time{Time: r.time}
-	base, err := mutate.ConfigFile(mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON),
+	base, err := mutate.ConfigFile(mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1),
+		types.OCIConfigJSON),
 		&v1.ConfigFile{OS: "linux", Architecture: arch, Created: created, RootFS: v1.RootFS{Type: "layers"}, Config: r.imageConfig()})
 	if err != nil {
 		return nil, err
 	}
-	return mutate.Append(base, mutate.Addendum{Layer: layer, History: v1.History{Created: created, CreatedBy: "make image"}})
+	return mutate.Append(base,
+		mutate.Addendum{Layer: layer, History: v1.History{Created: created, CreatedBy: "make image"}})
 }
 
-// writeImage writes an OCI archive with all architectures. Docker's classic image store reads only manifest.json, which allows
-// one architecture per tag, so there the tag of the arm64 image ends with -arm64.
+// writeImage writes an OCI archive with all architectures. Docker's classic image store reads only manifest.json, which
+// allows one architecture per tag, so there the tag of the arm64 image ends with -arm64.
 func (r *release) writeImage() error {
 	var index v1.ImageIndex = empty.Index
 	var classic tarball.Manifest
@@ -87,7 +90,8 @@ func (r *release) writeImage() error {
 		if err != nil {
 			return err
 		}
-		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: arch}}})
+		index = mutate.AppendManifests(index,
+			mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: arch}}})
 		manifest, err := image.Manifest()
 		if err != nil {
 			return err
@@ -97,7 +101,8 @@ func (r *release) writeImage() error {
 			tag += "-" + arch
 		}
 		classic = append(classic, tarball.Descriptor{
-			RepoTags: []string{tag}, Config: "blobs/sha256/" + manifest.Config.Digest.Hex, Layers: []string{"blobs/sha256/" + manifest.Layers[0].Digest.Hex},
+			RepoTags: []string{tag}, Config: "blobs/sha256/" +
+				manifest.Config.Digest.Hex, Layers: []string{"blobs/sha256/" + manifest.Layers[0].Digest.Hex},
 		})
 	}
 	entries, err := r.layoutEntries(index)
@@ -119,7 +124,8 @@ func (r *release) writeImage() error {
 func (r *release) layoutEntries(index v1.ImageIndex) ([]entry, error) {
 	dir := filepath.Join(r.work, "oci")
 	names := map[string]string{"org.opencontainers.image.ref.name": r.imageName(), "io.containerd.image.name": r.imageName()}
-	if _, err := layout.Write(dir, mutate.AppendManifests(empty.Index, mutate.IndexAddendum{Add: index, Descriptor: v1.Descriptor{Annotations: names}})); err != nil {
+	if _, err := layout.Write(dir, mutate.AppendManifests(empty.Index,
+		mutate.IndexAddendum{Add: index, Descriptor: v1.Descriptor{Annotations: names}})); err != nil {
 		return nil, err
 	}
 	var entries []entry

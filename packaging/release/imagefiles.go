@@ -20,14 +20,17 @@ const applets = `[ awk base64 basename bc cat chgrp chmod chown clear cmp cp cut
 
 // ownScripts maps files of packaging/image to their names in /usr/bin.
 var ownScripts = [][2]string{
-	{"launcher", "env timeout xargs"}, {"pgrep", "pgrep pkill jps"}, {"ps", "ps"}, {"grep", "grep"}, {"nohup", "nohup"}, {"getent", "getent"},
+	{"launcher", "env timeout xargs"}, {"pgrep", "pgrep pkill jps"},
+	{"ps", "ps"}, {"grep", "grep"}, {"nohup", "nohup"}, {"getent", "getent"},
 }
 
-// kafkaScripts are the names under which skiff runs one of Kafka's scripts (cmd/app/image/scripts), without kafka- and .sh.
+// kafkaScripts are the names under which skiff runs one of Kafka's scripts (cmd/app/image/scripts), without kafka- and
+// .sh.
 const kafkaScripts = `acls broker-api-versions cluster configs console-consumer console-producer consumer-groups delegation-tokens delete-records
 	dump-log features get-offsets leader-election log-dirs metadata-quorum metadata-shell reassign-partitions server-start storage topics transactions`
 
-// foreignFiles maps files of packaging/image to their paths in other Kafka images. Start commands edit them with sed -i and >>.
+// foreignFiles maps files of packaging/image to their paths in other Kafka images.
+// Start commands edit them with sed -i and >>.
 var foreignFiles = [][2]string{
 	{"apache-run", "etc/kafka/docker/run"},
 	{"confluent-run", "etc/confluent/docker/run"},
@@ -53,12 +56,14 @@ const foreignDirectories = `etc/kafka etc/kafka/docker etc/kafka/kraft etc/kafka
 var ownFiles = []entry{
 	{name: "etc/passwd", mode: 0o644, data: fmt.Appendf(nil,
 		"root:x:0:0::/:/bin/sh\nskiff:x:%[1]d:0::/tmp:/bin/sh\nkafka:x:%[1]d:0::/tmp:/bin/sh\nappuser:x:%[2]d:%[2]d::/home/appuser:/bin/sh\n", bitnamiUID, imageUID)},
-	{name: "etc/group", mode: 0o644, data: fmt.Appendf(nil, "root:x:0:appuser\nappuser:x:%d:\nkafka:x:%d:appuser\n", imageUID, bitnamiUID)},
+	{name: "etc/group", mode: 0o644, data: fmt.Appendf(nil, "root:x:0:appuser\nappuser:x:%d:\nkafka:x:%d:appuser\n",
+		imageUID, bitnamiUID)},
 	{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, data: publicRoots()},
 	{name: "usr/share/doc/skiff/LICENSE", mode: 0o644, source: "../LICENSE"},
 	{name: "usr/sbin/", mode: 0o755},
 	{name: "tmp/", mode: 0o1777},
-	// A new volume inherits the mode of the directory that it is mounted on. Any user may create the private subdirectories.
+	// A new volume inherits the mode of the directory that it is mounted on.
+	// Any user may create the private subdirectories.
 	{name: "var/lib/skiff/", mode: 0o1777, uid: imageUID},
 	{name: "var/lib/kafka/", mode: 0o1777, uid: imageUID},
 	{name: "var/lib/kafka/data/", mode: 0o1777, uid: imageUID},
@@ -94,7 +99,8 @@ func imageFiles() []entry {
 	link("opt/kafka/config", "config")
 	link("/opt/kafka/bin", "kafka/bin") // Debezium's image
 	link("bash", "usr/bin/sh", "usr/bin/ash")
-	link("skiff", "usr/bin/nc", "usr/bin/ncat", "usr/bin/wait-for-port", "usr/bin/perl-grep", "usr/bin/cub", "usr/bin/dub", "usr/bin/ub")
+	link("skiff", "usr/bin/nc", "usr/bin/ncat", "usr/bin/wait-for-port",
+		"usr/bin/perl-grep", "usr/bin/cub", "usr/bin/dub", "usr/bin/ub")
 	for applet := range strings.FieldsSeq(applets) {
 		link("busybox", "usr/bin/"+applet)
 	}
@@ -111,7 +117,8 @@ func imageFiles() []entry {
 		} else {
 			link("skiff", "usr/bin/"+program)
 		}
-		link("/usr/bin/"+program, "usr/bin/"+program+".sh", "opt/kafka/bin/"+program+".sh", "opt/bitnami/kafka/bin/"+program+".sh")
+		link("/usr/bin/"+program, "usr/bin/"+program+".sh",
+			"opt/kafka/bin/"+program+".sh", "opt/bitnami/kafka/bin/"+program+".sh")
 	}
 	return files
 }

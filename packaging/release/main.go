@@ -1,7 +1,7 @@
 // Command release builds the binaries, packages, image, chart, licences, SBOMs and checksums of a release.
 //
-// It runs in the packaging directory: see `make release` and `make image`. The output depends only on the source, the flags and the
-// Go version.
+// It runs in the packaging directory: see `make release` and `make image`. The output depends only on the source, the
+// flags and the Go version.
 package main
 
 import (
@@ -116,7 +116,8 @@ func (r *release) binary(system, arch string) (string, error) {
 func goCommand(system, arch string, args ...string) *exec.Cmd {
 	cmd := exec.Command("go", args...)
 	cmd.Dir, cmd.Stderr = "..", os.Stderr
-	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOAMD64=v1", "GOARM64=v8.0", "GOOS="+system, "GOARCH="+arch)
+	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0", "GOFLAGS=",
+		"GOAMD64=v1", "GOARM64=v8.0", "GOOS="+system, "GOARCH="+arch)
 	return cmd
 }
 

@@ -9,7 +9,8 @@ import (
 	cdx "github.com/CycloneDX/cyclonedx-go"
 )
 
-// writeSBOM lists the modules that the linker recorded in a binary, and some packages. Unlike go.mod, that excludes test dependencies.
+// writeSBOM lists the modules that the linker recorded in a binary, and some packages.
+// Unlike go.mod, that excludes test dependencies.
 func (r *release) writeSBOM(name, binary string, packages ...debianPackage) error {
 	info, err := buildinfo.ReadFile(binary)
 	if err != nil {
@@ -32,7 +33,8 @@ func (r *release) writeSBOM(name, binary string, packages ...debianPackage) erro
 	bom := cdx.NewBOM()
 	bom.Metadata, bom.Components = &cdx.Metadata{Timestamp: r.time.Format(time.RFC3339), Component: &skiff}, &components
 	var out bytes.Buffer
-	if err := cdx.NewBOMEncoder(&out, cdx.BOMFileFormatJSON).SetPretty(true).EncodeVersion(bom, cdx.SpecVersion1_6); err != nil {
+	if err := cdx.NewBOMEncoder(&out, cdx.BOMFileFormatJSON).SetPretty(true).EncodeVersion(bom,
+		cdx.SpecVersion1_6); err != nil {
 		return err
 	}
 	return r.write(name, out.Bytes())

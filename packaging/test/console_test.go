@@ -20,7 +20,8 @@ func TestOneVariableStartsTheConsole(t *testing.T) {
 
 	await := func(password string, status int, text string) {
 		t.Helper()
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://127.0.0.1:"+port+"/topics/first/records", nil)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+			"http://127.0.0.1:"+port+"/topics/first/records", nil)
 		must(t, err)
 		req.SetBasicAuth("admin", password)
 		deadline := time.Now().Add(time.Minute)

@@ -23,11 +23,13 @@ func TestOneRunLineServesKcat(t *testing.T) {
 	kcat(client.with("-X", "transactional.id=first")).produce(t, "committed")
 	client.expect(t, "hello", "committed")
 
-	if uid := run(t, "podman", "exec", name, "sh", "-c", "id -u; id -G | xargs -n 1 | sort"); uid != "1000\n0\n1000\n1001" {
+	uid := run(t, "podman", "exec", name, "sh", "-c", "id -u; id -G | xargs -n 1 | sort")
+	if uid != "1000\n0\n1000\n1001" {
 		t.Errorf("user and groups %q, want user 1000 in the groups 0, 1000 and 1001", uid)
 	}
 	run(t, "podman", "exec", name, "skiff", "topic", "describe", "first")
-	if log := logs(t, name); strings.Count(log, "check the configuration") != 1 || !strings.Contains(log, "are not authenticated") {
+	log := logs(t, name)
+	if strings.Count(log, "check the configuration") != 1 || !strings.Contains(log, "are not authenticated") {
 		t.Error("want exactly one warning about the default configuration: that clients are not authenticated")
 	}
 	info, err := os.Stat(dist + "/skiff-image.tar")
@@ -43,7 +45,8 @@ func TestVolumeKeepsDataAndClusterID(t *testing.T) {
 	setUp(t)
 	network, volume := create(t, "network"), create(t, "volume")
 	node := func(args ...string) string {
-		return start(t, append(args, "--network", network, "--network-alias", "kafka", "--user", "54321:0", "--read-only", "-v", volume+":/var/lib/skiff", image)...)
+		return start(t, append(args, "--network", network, "--network-alias",
+			"kafka", "--user", "54321:0", "--read-only", "-v", volume+":/var/lib/skiff", image)...)
 	}
 	client := kcatInNetwork(t, network, "kafka:19092")
 	first := node()
@@ -102,7 +105,8 @@ func TestComposeSurvivesKilledContainers(t *testing.T) {
 	client.produce(t, "before")
 
 	_, leader, _ := strings.Cut(run(t, client.with("-L", "-t", "first")...), "leader ")
-	killed, survivor := container("b"+leader[:1]), container(map[string]string{"1": "b2", "2": "b3", "3": "b1"}[leader[:1]])
+	killed, survivor := container("b"+
+		leader[:1]), container(map[string]string{"1": "b2", "2": "b3", "3": "b1"}[leader[:1]])
 	run(t, "podman", "kill", killed, container("c1"))
 	client.produce(t, "during")
 	client.expect(t, "before", "during")
@@ -130,7 +134,8 @@ func TestLargestMessagesIn128MB(t *testing.T) {
 	const clients, messagesEach, messageBytes = 16, 20, 1_048_500 // with its batch header, just below message.max.bytes
 	setUp(t)
 	address := "127.0.0.1:" + freePort(t)
-	name := start(t, "--memory", "128m", "--memory-swap", "128m", "-p", address+":9092", "-e", "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://"+address, image)
+	name := start(t, "--memory", "128m", "--memory-swap", "128m", "-p", address+":9092",
+		"-e", "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://"+address, image)
 	awaitHealthy(t, name)
 	run(t, "podman", "exec", name, "skiff", "topic", "create", "large", "--partitions", fmt.Sprint(clients))
 	message := filepath.Join(t.TempDir(), "message")
@@ -169,7 +174,9 @@ func TestUnreachableAdvertisedAddressIsLogged(t *testing.T) {
 	name := start(t, "--network", network, "-p", "127.0.0.1:9092:9092", image)
 	awaitHealthy(t, name)
 	kcatOnHost("localhost:9092").produce(t, "reachable")
-	if _, err := try("unreachable\n", kcatInNetwork(t, network, name+":9092").with("-P", "-t", "first", "-X", "message.timeout.ms=2000")...); err == nil {
+	_, err := try("unreachable\n",
+		kcatInNetwork(t, network, name+":9092").with("-P", "-t", "first", "-X", "message.timeout.ms=2000")...)
+	if err == nil {
 		t.Fatal("a client in another container reached localhost:9092")
 	}
 	eventually(t, "sh", "-c", "podman logs "+name+" 2>&1 | grep KAFKA_ADVERTISED_LISTENERS")

@@ -1,4 +1,5 @@
-// Package test_test checks the files in dist/ with real tools: see `make long SUITE=image` and `make long SUITE=release`.
+// Package test_test checks the files in dist/ with real tools: see `make long SUITE=image` and `make long
+// SUITE=release`.
 package test_test
 
 import (
@@ -179,7 +180,8 @@ func (k kcat) produce(t *testing.T, value string) {
 
 func (k kcat) expect(t *testing.T, values ...string) {
 	t.Helper()
-	if got := strings.Fields(run(t, k.with("-C", "-t", "first", "-c", fmt.Sprint(len(values)))...)); !slices.Equal(got, values) {
+	got := strings.Fields(run(t, k.with("-C", "-t", "first", "-c", fmt.Sprint(len(values)))...))
+	if !slices.Equal(got, values) {
 		t.Fatalf("read %q, want %q", got, values)
 	}
 }

@@ -37,7 +37,8 @@ func TestReleasePackagesKeepDataUnderSystemd(t *testing.T) {
 		"rpm": {"rpm -U --replacepkgs --nodeps /dist/*." + rpmArch + ".rpm", "rpm -e skiff"},
 	} {
 		t.Run(format, func(t *testing.T) {
-			name := start(t, "--systemd=always", "-v", absolute(t, dist)+":/dist:ro", "--rootfs", debianRoot(t)+":O", "/lib/systemd/systemd")
+			name := start(t, "--systemd=always", "-v", absolute(t, dist)+":/dist:ro",
+				"--rootfs", debianRoot(t)+":O", "/lib/systemd/systemd")
 			sh := func(script string) string {
 				return run(t, "podman", "exec", name, "timeout", "90", "sh", "-exc", script)
 			}

@@ -21,9 +21,11 @@ func TestStartCommandsOfOtherImages(t *testing.T) {
 		"bitnami": {"1001:0", `. /opt/bitnami/scripts/libkafka.sh; retry_while "info setup"
 			/opt/bitnami/scripts/kafka/setup.sh; echo num.partitions=3 >>/opt/bitnami/kafka/config/server.properties
 			/entrypoint.sh /run.sh & wait`},
-		"strimzi": {"kafka", `./bin/kafka-storage.sh format --standalone -t $(./bin/kafka-storage.sh random-uuid) -c ./config/server.properties
+		"strimzi": {"kafka",
+			`./bin/kafka-storage.sh format --standalone -t $(./bin/kafka-storage.sh random-uuid) -c ./config/server.properties
 			exec bin/kafka-server-start.sh config/kraft/server.properties --override num.partitions=3`},
-		"own file, started twice": {"root", `printf 'num.partitions=3\nlog.dirs=/data' >/tmp/own.properties; export KAFKA_NUM_PARTITIONS=5
+		"own file, started twice": {"root",
+			`printf 'num.partitions=3\nlog.dirs=/data' >/tmp/own.properties; export KAFKA_NUM_PARTITIONS=5
 			kafka-server-start -daemon /tmp/own.properties; cub kafka-ready -b localhost:9092 1 60; kafka-server-stop
 			while pgrep -f '^skiff container'; do sleep 0.1; done
 			kafka-storage info -c /tmp/own.properties; touch /tmp/ready; exec kafka-server-start /tmp/own.properties`},
@@ -71,12 +73,16 @@ func TestHealthChecksOfOtherImages(t *testing.T) {
 	}
 }
 
-// Each check passes beside a node, and fails in a container that only runs clients. The image's own check passes in both.
+// Each check passes beside a node, and fails in a container that only runs clients.
+// The image's own check passes in both.
 func TestChecksForTheJavaProcess(t *testing.T) {
 	setUp(t)
 	node, client := start(t, image), start(t, image, "sleep", "infinity")
 	awaitHealthy(t, node)
-	for _, check := range []string{`pgrep -x [j]ava`, `pgrep -f '[k]afka\.Kafka'`, `jps -l | grep -q '[k]afka.Kafka'`, `ps aux | grep -q '[j]ava'`, `ps -ef | grep -q '[k]afka.Kafka'`} {
+	for _, check := range []string{
+		`pgrep -x [j]ava`, `pgrep -f '[k]afka\.Kafka'`, `jps -l | grep -q '[k]afka.Kafka'`,
+		`ps aux | grep -q '[j]ava'`, `ps -ef | grep -q '[k]afka.Kafka'`,
+	} {
 		run(t, "podman", "exec", node, "sh", "-c", check)
 		if _, err := try("", "podman", "exec", client, "sh", "-c", check); err == nil {
 			t.Errorf("%s passes without a node", check)
@@ -116,11 +122,13 @@ func TestEmptyVolumeOfRootIsPassedOver(t *testing.T) {
 // The first script changes the configuration, and the second leaves a job that waits for the broker.
 func TestInitScriptsRunBeforeTheFirstStart(t *testing.T) {
 	setUp(t)
-	name := start(t, "--tmpfs", "/docker-entrypoint-initdb.d:mode=1777", "-e", "KAFKA_CFG_NODE_ID=1", image, "sh", "-ec", `cd /docker-entrypoint-initdb.d
+	name := start(t, "--tmpfs", "/docker-entrypoint-initdb.d:mode=1777", "-e",
+		"KAFKA_CFG_NODE_ID=1", image, "sh", "-ec", `cd /docker-entrypoint-initdb.d
 		echo 'echo num.partitions=3 >>/opt/bitnami/kafka/config/server.properties' >1.sh
 		echo 'kafka-topics.sh --bootstrap-server localhost:9092 --create --topic t &' >2.sh
 		exec skiff container`)
-	eventually(t, "podman", "exec", name, "sh", "-c", "kafka-topics --bootstrap-server localhost:9092 --describe --topic t | grep 'PartitionCount: 3'")
+	eventually(t, "podman", "exec", name, "sh", "-c",
+		"kafka-topics --bootstrap-server localhost:9092 --describe --topic t | grep 'PartitionCount: 3'")
 	failing := start(t, "--tmpfs", "/docker-entrypoint-initdb.d:mode=1777", "-e", "KAFKA_CFG_NODE_ID=1", image, "sh", "-c",
 		"echo false >/docker-entrypoint-initdb.d/1.sh; exec skiff container")
 	expectExit(t, failing, "1", "run /docker-entrypoint-initdb.d/1.sh: exit status 1")
@@ -140,8 +148,10 @@ func TestInitContainerWaitsForTheBroker(t *testing.T) {
 
 func TestScriptsLogInAsTheUserOfTheFormat(t *testing.T) {
 	setUp(t)
-	name := start(t, "-e", "KAFKA_LISTENERS=SASL_PLAINTEXT://:9092", "-e", "KAFKA_INTER_BROKER_LISTENER_NAME=SASL_PLAINTEXT", "-e", "KAFKA_SASL_ENABLED_MECHANISMS=SCRAM-SHA-512",
-		"-e", "KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-512", "-e", "KAFKA_OPTS=-Djava.security.auth.login.config=/tmp/jaas.conf", image, "sh", "-ec", `
+	name := start(t, "-e", "KAFKA_LISTENERS=SASL_PLAINTEXT://:9092", "-e",
+		"KAFKA_INTER_BROKER_LISTENER_NAME=SASL_PLAINTEXT", "-e", "KAFKA_SASL_ENABLED_MECHANISMS=SCRAM-SHA-512",
+		"-e", "KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-512", "-e",
+		"KAFKA_OPTS=-Djava.security.auth.login.config=/tmp/jaas.conf", image, "sh", "-ec", `
 		login='{ org.apache.kafka.common.security.scram.ScramLoginModule required username="ann" password="pw"; };'
 		echo "KafkaServer $login KafkaClient $login" >/tmp/jaas.conf
 		kafka-storage format -t x -c /etc/kafka/kafka.properties --add-scram 'SCRAM-SHA-512=[name=ann,password=pw]'
@@ -149,7 +159,8 @@ func TestScriptsLogInAsTheUserOfTheFormat(t *testing.T) {
 	eventually(t, "sh", "-c", "podman logs "+name+" 2>&1 | grep 'Kafka Server started'")
 	const list = `kafka-topics --bootstrap-server localhost:9092 --list --command-config <(printf 'security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512')`
 	run(t, "podman", "exec", name, "sh", "-c", list)
-	if _, err := try("", "podman", "exec", name, "sh", "-c", "sed -i s/pw/wrong/g /tmp/jaas.conf; "+list); err == nil || !strings.Contains(err.Error(), "SASL_AUTHENTICATION_FAILED") {
+	_, err := try("", "podman", "exec", name, "sh", "-c", "sed -i s/pw/wrong/g /tmp/jaas.conf; "+list)
+	if err == nil || !strings.Contains(err.Error(), "SASL_AUTHENTICATION_FAILED") {
 		t.Errorf("with a wrong password: %v", err)
 	}
 }

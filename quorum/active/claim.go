@@ -172,7 +172,8 @@ func (c *Core) openClaim(now time.Time, img *fsm.Image) {
 	}
 	c.abortRenewal(attempt, "another node became the active controller")
 	c.counts.Claims++
-	c.log(hclog.Info, "became the active controller", "controller_epoch", c.tip.epoch, "metadata_offset", img.AppliedOffset())
+	c.log(hclog.Info, "became the active controller",
+		"controller_epoch", c.tip.epoch, "metadata_offset", img.AppliedOffset())
 	c.startTasks(now, img)
 }
 
@@ -235,7 +236,8 @@ func (c *Core) endClaim(now time.Time, why string) {
 	t := c.tip
 	c.tip, c.phase = nil, Idle
 	c.retries.clear()
-	c.log(hclog.Warn, "stopped being the active controller", "reason", why, "controller_epoch", t.epoch, "in_flight", len(t.inFlight))
+	c.log(hclog.Warn, "stopped being the active controller",
+		"reason", why, "controller_epoch", t.epoch, "in_flight", len(t.inFlight))
 	c.discardTip(t)
 	c.scheduleClaim(now)
 }
@@ -264,7 +266,8 @@ func (c *Core) discardTip(t *tip) {
 func (c *Core) abandon(d *decided, why string) {
 	for _, op := range d.ops {
 		if d.begun || d.unknown > 0 {
-			c.complete(op, Outcome{Err: unknownOutcome(op.kind, "the controller stepped down after it proposed a part of the change")})
+			c.complete(op,
+				Outcome{Err: unknownOutcome(op.kind, "the controller stepped down after it proposed a part of the change")})
 		} else {
 			c.complete(op, Outcome{Err: notDone(op.kind, why)})
 		}

@@ -87,8 +87,8 @@ type Config struct {
 	// Registration returns this node's registration. After each new claim it is recorded if the image has a different
 	// one. The function and its result may be nil.
 	Registration func() *metadatav1.ControllerRegistered
-	// VerifyLeader returns nil if a majority of the voters accepts a heartbeat of term that is sent after the call. It must
-	// return in bounded time. If it is nil or fails, leadership is proved by renewing the claim; see readindex.go.
+	// VerifyLeader returns nil if a majority of the voters accepts a heartbeat of term that is sent after the call. It
+	// must return in bounded time. If it is nil or fails, leadership is proved by renewing the claim; see readindex.go.
 	VerifyLeader func(ctx context.Context, term uint64) error
 	// Voters returns the Raft voters, for [controller.Env.Voters]. It may be nil.
 	Voters func() []controller.Voter

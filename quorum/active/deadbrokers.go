@@ -46,7 +46,8 @@ func (c *Core) onProbeResult(ev ProbeAnswered) {
 	case gone:
 		c.refused = append(c.refused, r)
 	case r.Address != "":
-		c.log(hclog.Info, "broker probe inconclusive, waiting for the session timeout", "broker", ev.BrokerID, "address", r.Address, "probe", ev.Result)
+		c.log(hclog.Info, "broker probe inconclusive, waiting for the session timeout",
+			"broker", ev.BrokerID, "address", r.Address, "probe", ev.Result)
 	}
 }
 
@@ -100,7 +101,8 @@ const (
 
 // fencingCodes are the reason codes of package controller.
 var fencingCodes = [NumFencings]string{
-	FencedOther: "other", FencedSessionExpired: "session_expired", FencedProbeRefused: "probe_refused", FencedGoodbye: "broker_goodbye",
+	FencedOther: "other", FencedSessionExpired: "session_expired",
+	FencedProbeRefused: "probe_refused", FencedGoodbye: "broker_goodbye",
 	FencedOnRequest: "broker_wants_fence", FencedStopped: "broker_stopped", FencedRegistered: "broker_registered",
 }
 

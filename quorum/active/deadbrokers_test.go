@@ -79,7 +79,9 @@ func TestAClosedSessionIsProbedAndARefusalFences(t *testing.T) {
 	if !n.fenced(2) || n.fenced(1) || n.fenced(3) {
 		t.Fatal("broker 2 alone should be fenced")
 	}
-	if c := n.core.Status().Counts; c.Probes != [controller.NumProbeResults]uint64{controller.ProbeAccepted: 3, controller.ProbeRefused: 1} || c.Fencings[FencedProbeRefused] != 1 {
+	c := n.core.Status().Counts
+	if c.Probes != [controller.NumProbeResults]uint64{controller.ProbeAccepted: 3, controller.ProbeRefused: 1} ||
+		c.Fencings[FencedProbeRefused] != 1 {
 		t.Fatalf("counts %+v", c)
 	}
 }
@@ -95,7 +97,9 @@ func TestAFollowerConnectsToBrokersSoThatItKnowsThemWhenItClaims(t *testing.T) {
 	n.now = n.now.Add(time.Minute)
 	n.claimed(2)
 	n.now = n.now.Add(10 * time.Millisecond)
-	n.step(Contacts{[]Contact{{BrokerID: 1, BrokerEpoch: brokers[0].Epoch, At: n.now}, {BrokerID: 3, BrokerEpoch: brokers[2].Epoch, At: n.now}}})
+	n.step(Contacts{[]Contact{
+		{BrokerID: 1, BrokerEpoch: brokers[0].Epoch, At: n.now}, {BrokerID: 3, BrokerEpoch: brokers[2].Epoch, At: n.now},
+	}})
 	n.pass(900 * time.Millisecond)
 	if len(n.probes) != 0 {
 		t.Fatalf("probes %+v within a second after the claim", n.probes)
@@ -151,7 +155,8 @@ func TestAnAnswerIsTakenOnce(t *testing.T) {
 	n.pass(100 * time.Millisecond)
 	p := n.probes[0]
 	n.answerProbes(controller.ProbeTimedOut)
-	n.step(ProbeAnswered{ID: p.ID, BrokerID: 2, Result: controller.ProbeRefused}, ProbeAnswered{ID: 99, BrokerID: 7, Result: -1})
+	n.step(ProbeAnswered{ID: p.ID, BrokerID: 2, Result: controller.ProbeRefused},
+		ProbeAnswered{ID: 99, BrokerID: 7, Result: -1})
 	if len(n.proposals) != 0 {
 		t.Fatal("the second answer was taken")
 	}

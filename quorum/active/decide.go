@@ -228,7 +228,8 @@ func (c *Core) resolve(f *proposal, applied bool) {
 func (c *Core) respondLost(d *decided) {
 	for _, op := range d.ops {
 		if d.begun {
-			c.complete(op, Outcome{Err: unknownOutcome(op.kind, "only a part of the change was applied before the controller stepped down")})
+			c.complete(op,
+				Outcome{Err: unknownOutcome(op.kind, "only a part of the change was applied before the controller stepped down")})
 		} else {
 			c.complete(op, Outcome{Err: notDone(op.kind, "the controller stepped down before the change was committed")})
 		}

@@ -5,7 +5,8 @@ import "github.com/skiffmq/skiff/internal/invariants"
 // assertStep checks the state and the effects at the end of a step.
 func (c *Core) assertStep() {
 	if (c.phase == Open) != (c.tip != nil) || (c.phase == Claiming) != (c.claim != nil) || c.phase != Idle && !c.leading {
-		invariants.Failf(21, "phase %s with leading=%t, tip=%t, pending claim=%t", c.phase, c.leading, c.tip != nil, c.claim != nil)
+		invariants.Failf(21, "phase %s with leading=%t, tip=%t, pending claim=%t",
+			c.phase, c.leading, c.tip != nil, c.claim != nil)
 	}
 	if c.tip != nil {
 		c.tip.assertInFlight(c.cfg.Depth)
@@ -22,7 +23,8 @@ func (c *Core) assertStep() {
 // assertInFlight checks that the entries in flight are within their limits and belong to the open claim.
 func (t *tip) assertInFlight(depth int) {
 	if len(t.inFlight) > depth || t.inFlightBytes > MaxInFlightBytes {
-		invariants.Failf(20, "%d entries with %d bytes in flight, limits are %d and %d", len(t.inFlight), t.inFlightBytes, depth, MaxInFlightBytes)
+		invariants.Failf(20, "%d entries with %d bytes in flight, limits are %d and %d",
+			len(t.inFlight), t.inFlightBytes, depth, MaxInFlightBytes)
 	}
 	for _, f := range t.inFlight {
 		if f.claimOffset != t.claimOffset || f.epoch != t.epoch {

@@ -195,7 +195,8 @@ func (l *Loop) submit(op *Op) error {
 	err := l.box.submit(op)
 	switch {
 	case errors.Is(err, errFull):
-		return refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "%s was not applied: the controller's queue is full (at most %d requests); retry later", op.kind, MaxQueuedOps)
+		return refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
+			"%s was not applied: the controller's queue is full (at most %d requests); retry later", op.kind, MaxQueuedOps)
 	case errors.Is(err, errClosed):
 		return stopping(op)
 	}
@@ -275,7 +276,8 @@ func probeResult(err error) controller.ProbeResult {
 		return controller.ProbeAccepted
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return controller.ProbeRefused
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded),
+		errors.As(err, &timeout) && timeout.Timeout():
 		return controller.ProbeTimedOut
 	}
 	return controller.ProbeFailed

@@ -234,9 +234,10 @@ func TestShutdownWith64CallersInFlight(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := &modelLog{t: t, img: genesis(t), term: 1, latency: time.Millisecond, queue: make(chan func(), 1000)}
 			rnd := rand.New(rand.NewPCG(3, 4))
-			l := New(Config{DirectoryID: fsm.UUID{3}, IncarnationID: fsm.UUID{4}, Log: m, Image: m.image, Depth: 3, Env: func() *controller.Env {
-				return &controller.Env{Now: time.Now(), Rand: rnd, Limits: controller.DefaultLimits()}
-			}})
+			l := New(Config{DirectoryID: fsm.UUID{3}, IncarnationID: fsm.UUID{4},
+				Log: m, Image: m.image, Depth: 3, Env: func() *controller.Env {
+					return &controller.Env{Now: time.Now(), Rand: rnd, Limits: controller.DefaultLimits()}
+				}})
 			m.loop = l
 			ctx, cancel := context.WithCancel(t.Context())
 			var wg sync.WaitGroup

@@ -257,7 +257,8 @@ func TestEntryThatDoesNotFoldStopsTheLeader(t *testing.T) {
 	n.claimed(1)
 	op := putOp("a")
 	n.step(Submitted{op})
-	n.answer(n.takeProposal(), Answer{Result: fsm.Result{Outcome: fsm.Broken, Image: n.img, Err: errors.New("fold failure")}})
+	n.answer(n.takeProposal(),
+		Answer{Result: fsm.Result{Outcome: fsm.Broken, Image: n.img, Err: errors.New("fold failure")}})
 	if !errors.Is(n.halted, ErrBroken) {
 		t.Fatalf("halted by %v", n.halted)
 	}

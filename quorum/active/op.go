@@ -167,7 +167,8 @@ func await[Resp any](ctx context.Context, l *Loop, op *Op) (Resp, int64, error) 
 	}
 	reply, ok := out.Reply.(Resp)
 	if !ok {
-		return none, 0, refuse(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "unexpected response type %T", out.Reply)
+		return none, 0, refuse(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "unexpected response type %T",
+			out.Reply)
 	}
 	return reply, out.MetadataOffset, nil
 }
@@ -196,7 +197,8 @@ func (l *Loop) run(ctx context.Context, op *Op) Outcome {
 	}
 	l.box.post(OpDeadline{Op: op})
 	if op.withdraw() {
-		return Outcome{Err: refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "%s timed out in the controller's queue and was not applied", op.kind)}
+		return Outcome{Err: refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
+			"%s timed out in the controller's queue and was not applied", op.kind)}
 	}
 	select {
 	case out := <-op.done:

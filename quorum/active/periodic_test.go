@@ -26,14 +26,19 @@ func TestPreferredLeadersComeBack(t *testing.T) {
 	if got := n.img.NumLedBy(1); got != 4 {
 		t.Fatalf("broker 1 leads %d partitions", got)
 	}
-	beat := NewOp(controller.Heartbeat, &controllerv1.SessionRequest{BrokerId: 2, BrokerEpoch: brokers[1].Epoch, MetadataOffset: n.img.AppliedOffset()}, nil, fsm.UUID{})
-	n.step(Contacts{[]Contact{{BrokerID: 2, BrokerEpoch: brokers[1].Epoch, MetadataOffset: n.img.AppliedOffset(), At: n.now}}}, Submitted{beat})
+	beat := NewOp(controller.Heartbeat, &controllerv1.SessionRequest{
+		BrokerId: 2, BrokerEpoch: brokers[1].Epoch, MetadataOffset: n.img.AppliedOffset(),
+	}, nil, fsm.UUID{})
+	n.step(Contacts{
+		[]Contact{{BrokerID: 2, BrokerEpoch: brokers[1].Epoch, MetadataOffset: n.img.AppliedOffset(), At: n.now}},
+	}, Submitted{beat})
 	n.commit(n.takeProposal())
 	for p := range n.img.PartitionsOf(2) { // the leaders add it back to the ISRs
 		part, _ := n.img.Partition(p)
 		alter := NewOp(controller.AlterPartitions, &controllerv1.AlterPartitionsRequest{
 			BrokerId: 1, BrokerEpoch: brokers[0].Epoch, Partitions: []*controllerv1.AlterPartition{{
-				TopicId: p.Topic.Bytes(), PartitionId: p.Partition, LeaderEpoch: part.LeaderEpoch, PartitionEpoch: part.PartitionEpoch,
+				TopicId: p.Topic.Bytes(), PartitionId: p.Partition,
+				LeaderEpoch: part.LeaderEpoch, PartitionEpoch: part.PartitionEpoch,
 				NewIsr: []*controllerv1.ISRMember{{BrokerId: 1, BrokerEpoch: brokers[0].Epoch}, {BrokerId: 2, BrokerEpoch: brokers[1].Epoch}},
 			}},
 		}, nil, fsm.UUID{})
@@ -88,7 +93,9 @@ func (n *node) unfenceBroker(b *fsm.Broker) *fsm.Broker {
 	n.t.Helper()
 	id := b.ID
 	n.step(Contacts{[]Contact{{BrokerID: id, BrokerEpoch: b.Epoch, MetadataOffset: n.img.AppliedOffset(), At: n.now}}})
-	beat := NewOp(controller.Heartbeat, &controllerv1.SessionRequest{BrokerId: id, BrokerEpoch: b.Epoch, MetadataOffset: n.img.AppliedOffset()}, nil, fsm.UUID{})
+	beat := NewOp(controller.Heartbeat, &controllerv1.SessionRequest{
+		BrokerId: id, BrokerEpoch: b.Epoch, MetadataOffset: n.img.AppliedOffset(),
+	}, nil, fsm.UUID{})
 	n.step(Submitted{beat})
 	n.commit(n.takeProposal())
 	n.want(beat, done)
@@ -106,7 +113,8 @@ func (n *node) run(d time.Duration, alive ...*fsm.Broker) {
 		n.now = n.core.NextTick()
 		var contacts []Contact
 		for _, b := range alive {
-			contacts = append(contacts, Contact{BrokerID: b.ID, BrokerEpoch: b.Epoch, MetadataOffset: n.img.AppliedOffset(), At: n.now})
+			contacts = append(contacts,
+				Contact{BrokerID: b.ID, BrokerEpoch: b.Epoch, MetadataOffset: n.img.AppliedOffset(), At: n.now})
 		}
 		n.step(Contacts{contacts}, Tick{})
 		for len(n.proposals) > 0 {
@@ -192,10 +200,11 @@ func TestClaimRegistersItsNode(t *testing.T) {
 // counted adds a periodic task and counts its runs.
 func (n *node) counted(every time.Duration, reply func(run int) untypedDecision) *int {
 	runs := new(int)
-	n.core.tasks = append(n.core.tasks, &periodicTask{kind: "Counted", every: every, decide: func(*fsm.Image, *controller.Env) untypedDecision {
-		*runs++
-		return reply(*runs)
-	}})
+	n.core.tasks = append(n.core.tasks, &periodicTask{kind: "Counted",
+		every: every, decide: func(*fsm.Image, *controller.Env) untypedDecision {
+			*runs++
+			return reply(*runs)
+		}})
 	return runs
 }
 

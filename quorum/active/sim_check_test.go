@@ -67,7 +67,8 @@ func (s *sim) checkOp(o *simOp, offsets map[string]int64) {
 		if there != len(o.keys) {
 			s.t.Errorf("%v: success was answered, and %d of %d keys are in the log", o.keys, there, len(o.keys))
 		} else if there > 0 && o.out.MetadataOffset != offsets[o.keys[len(o.keys)-1]] {
-			s.t.Errorf("%v: answered with offset %d, in the log at %d", o.keys, o.out.MetadataOffset, offsets[o.keys[len(o.keys)-1]])
+			s.t.Errorf("%v: answered with offset %d, in the log at %d",
+				o.keys, o.out.MetadataOffset, offsets[o.keys[len(o.keys)-1]])
 		}
 	case !errors.As(o.out.Err, &r):
 		s.t.Errorf("%v: %v is no refusal", o.keys, o.out.Err)

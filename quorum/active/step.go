@@ -284,7 +284,8 @@ func (c *Core) advance(now time.Time) {
 		}
 		c.propose(now)
 	}
-	if c.phase == Open && (len(c.barriers) > 0 || len(c.tip.held.decisions) > 0) && len(c.tip.inFlight) == 0 && len(c.tip.staged) == 0 {
+	if c.phase == Open && (len(c.barriers) > 0 || len(c.tip.held.decisions) > 0) &&
+		len(c.tip.inFlight) == 0 && len(c.tip.staged) == 0 {
 		c.proveLeadership(now)
 	}
 }

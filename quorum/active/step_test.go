@@ -165,7 +165,8 @@ func TestWrongDecisionFailsOneRequestOnly(t *testing.T) {
 		b := setBatch(img, env, "")
 		return controller.Decision[string]{Batches: []*metadatav1.Batch{setBatch(img, env, "half"), b}}
 	}, 0, nil, fsm.UUID{})
-	panics := NewOp(func(*fsm.Image, *controller.Env, int) controller.Decision[string] { panic("a bug") }, 0, nil, fsm.UUID{})
+	panics := NewOp(func(*fsm.Image, *controller.Env, int) controller.Decision[string] { panic("a bug") },
+		0, nil, fsm.UUID{})
 	good := putOp("good")
 	n.step(Submitted{unfoldable}, Submitted{panics}, Submitted{good})
 	env := n.envelope(n.proposals[0])

@@ -21,7 +21,8 @@ import (
 func imageAt(t *testing.T, lineage byte, offset int64) *fsm.Image {
 	t.Helper()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: fsm.UUID{9}.String(), Lineage: fsm.LineageID{Number: uint64(lineage), UUID: fsm.UUID{lineage}}.Proto(), NextMetadataOffset: offset + 1,
+		ClusterId: fsm.UUID{9}.String(),
+		Lineage:   fsm.LineageID{Number: uint64(lineage), UUID: fsm.UUID{lineage}}.Proto(), NextMetadataOffset: offset + 1,
 	})
 	if err != nil {
 		t.Fatal(err)

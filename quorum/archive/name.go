@@ -82,7 +82,8 @@ func list(dir string) ([]file, error) {
 		files = append(files, file{name: n, modified: info.ModTime()})
 	}
 	slices.SortFunc(files, func(a, b file) int {
-		return cmp.Or(cmp.Compare(a.lineage.Number, b.lineage.Number), cmp.Compare(a.offset, b.offset), strings.Compare(a.String(), b.String()))
+		return cmp.Or(cmp.Compare(a.lineage.Number, b.lineage.Number),
+			cmp.Compare(a.offset, b.offset), strings.Compare(a.String(), b.String()))
 	})
 	return files, nil
 }

@@ -213,7 +213,8 @@ func (f *flow) fetchStatuses(ctx context.Context) error {
 	for i, v := range f.voters {
 		s := answers[i]
 		if s.GetNodeId() != v.NodeID {
-			return exit.Refused("correct the list of voters, or node.id of that node", "%s is node %d, not %d", v.Address, s.GetNodeId(), v.NodeID)
+			return exit.Refused("correct the list of voters, or node.id of that node", "%s is node %d, not %d",
+				v.Address, s.GetNodeId(), v.NodeID)
 		}
 		if other, twice := directories[string(s.GetDirectoryId())]; twice {
 			return exit.Refused("correct the addresses", "%s and %s are the same node", other.Address, v.Address)
@@ -240,14 +241,16 @@ func (f *flow) prepareAll(ctx context.Context) error {
 		}
 		f.advance("preparing", i, len(f.voters))
 		f.opts.Progress(fmt.Sprintf("preparing node %d at %s", v.NodeID, v.Address))
-		resp, err := callWithin(ctx, &f.nodes, f.stepTimeout(), v.Address, func(ctx context.Context, c quorumv1.QuorumServiceClient) (*quorumv1.PrepareResponse, error) {
-			return c.Prepare(ctx, &quorumv1.PrepareRequest{Plan: f.plan})
-		})
+		resp, err := callWithin(ctx, &f.nodes, f.stepTimeout(),
+			v.Address, func(ctx context.Context, c quorumv1.QuorumServiceClient) (*quorumv1.PrepareResponse, error) {
+				return c.Prepare(ctx, &quorumv1.PrepareRequest{Plan: f.plan})
+			})
 		if err != nil {
 			return fmt.Errorf("prepare node %d at %s: %w; repeat the command to resume", v.NodeID, v.Address, err)
 		}
 		if resp.GetRefusal() != "" {
-			return exit.Refused("check the node with skiff quorum status", "node %d at %s rejected the request: %s", v.NodeID, v.Address, resp.GetRefusal())
+			return exit.Refused("check the node with skiff quorum status", "node %d at %s rejected the request: %s",
+				v.NodeID, v.Address, resp.GetRefusal())
 		}
 	}
 	f.advance("preparing", len(f.voters), len(f.voters))
@@ -265,14 +268,17 @@ func (f *flow) commitOn(ctx context.Context, voters []Voter) error {
 	for i, v := range voters {
 		f.advance("committing", i, len(voters))
 		f.opts.Progress(fmt.Sprintf("committing on node %d at %s", v.NodeID, v.Address))
-		resp, err := callWithin(ctx, &f.nodes, f.stepTimeout(), v.Address, func(ctx context.Context, c quorumv1.QuorumServiceClient) (*quorumv1.CommitResponse, error) {
-			return c.Commit(ctx, &quorumv1.CommitRequest{PlanId: f.plan.GetPlanId()})
-		})
+		resp, err := callWithin(ctx, &f.nodes, f.stepTimeout(),
+			v.Address, func(ctx context.Context, c quorumv1.QuorumServiceClient) (*quorumv1.CommitResponse, error) {
+				return c.Commit(ctx, &quorumv1.CommitRequest{PlanId: f.plan.GetPlanId()})
+			})
 		switch {
 		case err != nil:
-			errs = append(errs, fmt.Errorf("commit on node %d at %s: %w; repeat the command to resume", v.NodeID, v.Address, err))
+			errs = append(errs, fmt.Errorf("commit on node %d at %s: %w; repeat the command to resume",
+				v.NodeID, v.Address, err))
 		case resp.GetRefusal() != "":
-			errs = append(errs, exit.Refused("check the node with skiff quorum status", "node %d at %s rejected the request: %s", v.NodeID, v.Address, resp.GetRefusal()))
+			errs = append(errs, exit.Refused("check the node with skiff quorum status",
+				"node %d at %s rejected the request: %s", v.NodeID, v.Address, resp.GetRefusal()))
 		}
 	}
 	return errors.Join(errs...)
@@ -347,5 +353,6 @@ func refuseReports(at Voter, reports []*quorumv1.BrokerPosition) error {
 		return nil
 	}
 	return exit.Refused("nothing was changed. To get that cluster back, run `skiff quorum recover --dry-run` with these voters; to give it up, run `skiff quorum init --new-cluster`",
-		"brokers of the existing cluster %s are looking for their quorum at %s (broker ids: %s)", cluster, at.Address, recovery.JoinIDs(ids))
+		"brokers of the existing cluster %s are looking for their quorum at %s (broker ids: %s)",
+		cluster, at.Address, recovery.JoinIDs(ids))
 }

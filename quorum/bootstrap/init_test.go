@@ -128,7 +128,8 @@ func TestInitWaitsForNodesAndSaysForWhom(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		opts.Dial = c.Net.Host("tool").Dial
-		if _, err := bootstrap.Init(ctx, c.Voters(), opts); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "c3:9093") {
+		if _, err := bootstrap.Init(ctx, c.Voters(), opts); !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.Contains(err.Error(), "c3:9093") {
 			t.Errorf("%v, want the address that does not answer", err)
 		}
 		started := make(chan struct{})
@@ -275,7 +276,8 @@ func TestWipedDiskStaysOut(t *testing.T) {
 			wantRefused(t, err, "wiped or replaced")
 		}
 		if wiped.Status().Formatted || c.Active() == nil {
-			t.Errorf("the wiped node is formatted %t, the quorum has an active controller %t", wiped.Status().Formatted, c.Active() != nil)
+			t.Errorf("the wiped node is formatted %t, the quorum has an active controller %t",
+				wiped.Status().Formatted, c.Active() != nil)
 		}
 	})
 }

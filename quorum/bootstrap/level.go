@@ -17,7 +17,8 @@ func (f *flow) setLevel(plan *quorumv1.Plan) error {
 		required = f.restore.Image.Level()
 	}
 	if fsm.CheckReadable(required) != nil {
-		return exit.Refused("choose a supported level", "this build supports %s from %d to %d, not %d", fsm.FeatureVersion, fsm.FirstLevel, fsm.NewestLevel, required)
+		return exit.Refused("choose a supported level", "this build supports %s from %d to %d, not %d",
+			fsm.FeatureVersion, fsm.FirstLevel, fsm.NewestLevel, required)
 	}
 	level := cmp.Or(required, fsm.NewestLevel)
 	for _, v := range f.voters {
@@ -28,7 +29,8 @@ func (f *flow) setLevel(plan *quorumv1.Plan) error {
 		}
 		if newest < level {
 			level = newest
-			f.result.Warnings = append(f.result.Warnings, fmt.Sprintf("node %d runs an older build, so the cluster starts at %s %d", v.NodeID, fsm.FeatureVersion, level))
+			f.result.Warnings = append(f.result.Warnings,
+				fmt.Sprintf("node %d runs an older build, so the cluster starts at %s %d", v.NodeID, fsm.FeatureVersion, level))
 		}
 	}
 	plan.Level = level

@@ -25,7 +25,8 @@ func TestInitChoosesALevelThatEveryVoterSupports(t *testing.T) {
 		f, plan := newFlow([]Voter{{NodeID: 101}, {NodeID: 102}}, Options{Level: tc.requested}), &quorumv1.Plan{}
 		f.status[101], f.status[102] = &quorumv1.StatusResponse{NewestLevel: 5}, &quorumv1.StatusResponse{NewestLevel: tc.reported}
 		err := f.setLevel(plan)
-		if refused := err != nil; refused != tc.refused || refused && !strings.Contains(err.Error(), "node 102") || plan.GetLevel() != tc.want {
+		refused := err != nil
+		if refused != tc.refused || refused && !strings.Contains(err.Error(), "node 102") || plan.GetLevel() != tc.want {
 			t.Errorf("%s: level %d, error %v", name, plan.GetLevel(), err)
 		}
 	}

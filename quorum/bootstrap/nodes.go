@@ -93,12 +93,14 @@ func callWithin[R any](ctx context.Context, n *nodes, timeout time.Duration, add
 
 // status returns one node's status.
 func (n *nodes) status(ctx context.Context, address string) (*quorumv1.StatusResponse, error) {
-	return call(ctx, n, address, func(ctx context.Context, c quorumv1.QuorumServiceClient) (*quorumv1.StatusResponse, error) {
-		return c.Status(ctx, &quorumv1.StatusRequest{})
-	})
+	return call(ctx, n,
+		address, func(ctx context.Context, c quorumv1.QuorumServiceClient) (*quorumv1.StatusResponse, error) {
+			return c.Status(ctx, &quorumv1.StatusRequest{})
+		})
 }
 
-// awaitStatuses retries until every node has returned its status. If ctx is done first, the error lists the missing nodes.
+// awaitStatuses retries until every node has returned its status.
+// If ctx is done first, the error lists the missing nodes.
 func (n *nodes) awaitStatuses(ctx context.Context, addresses []string) ([]*quorumv1.StatusResponse, error) {
 	answers, reported := make([]*quorumv1.StatusResponse, len(addresses)), ""
 	for {

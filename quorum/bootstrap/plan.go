@@ -64,7 +64,8 @@ func (f *flow) committedPlan() (*quorumv1.Plan, error) {
 		held := f.status[v.NodeID].GetPlan()
 		if plan != nil && (plan.GetClusterId() != held.GetClusterId() || !proto.Equal(plan.GetLineage(), held.GetLineage())) {
 			return nil, exit.Refused("these nodes belong to different clusters; start the one that does not belong here with an empty directory",
-				"the voters are initialised by different plans: cluster %s and cluster %s", plan.GetClusterId(), held.GetClusterId())
+				"the voters are initialised by different plans: cluster %s and cluster %s",
+				plan.GetClusterId(), held.GetClusterId())
 		}
 		if plan == nil || plan.GetJoin() != nil {
 			plan = held
@@ -168,7 +169,8 @@ func (f *flow) wanted(plan *quorumv1.Plan) bool {
 	if f.restore == nil && plan.GetSnapshot() != nil || f.restore != nil && f.restore.differs(plan) != "" {
 		return false
 	}
-	return f.hasWantedLevel(plan) && slices.EqualFunc(plan.GetVoters(), f.wantedVoters(), func(a, b *quorumv1.Voter) bool { return proto.Equal(a, b) })
+	return f.hasWantedLevel(plan) &&
+		slices.EqualFunc(plan.GetVoters(), f.wantedVoters(), func(a, b *quorumv1.Voter) bool { return proto.Equal(a, b) })
 }
 
 // preparedPlan returns the matching plan that the most voters have prepared, or nil. For a restore, this build must
@@ -214,7 +216,8 @@ func (f *flow) checkReplaceable(ctx context.Context) error {
 		if err := f.checkUncommitted(ctx, plan, false); err != nil {
 			return err
 		}
-		f.opts.Progress(fmt.Sprintf("replacing the plan for voters %s, which was prepared and not committed", describeVoters(plan)))
+		f.opts.Progress(fmt.Sprintf("replacing the plan for voters %s, which was prepared and not committed",
+			describeVoters(plan)))
 	}
 	return nil
 }
@@ -241,7 +244,8 @@ func (f *flow) checkUncommitted(ctx context.Context, plan *quorumv1.Plan, inPlac
 			same, committed = s.GetNodeId() == v.GetNodeId(), holds(s, plan, quorumv1.NodeState_NODE_STATE_FORMATTED)
 		}
 		if committed {
-			return exit.Refused("nothing was changed; complete it by repeating its command with --voters "+describeVoters(plan)+otherwise,
+			return exit.Refused("nothing was changed; complete it by repeating its command with --voters "+
+				describeVoters(plan)+otherwise,
 				"node %d at %s has already committed plan %s", v.GetNodeId(), v.GetAddress(), uuidText(s.GetPlan().GetPlanId()))
 		}
 		if same {
@@ -250,7 +254,8 @@ func (f *flow) checkUncommitted(ctx context.Context, plan *quorumv1.Plan, inPlac
 	}
 	if free <= len(plan.GetVoters())/2 {
 		return exit.Refused("nothing was changed; "+start,
-			"an earlier plan with voters %s may have been committed: only %d of %d of them report it as uncommitted", describeVoters(plan), free, len(plan.GetVoters()))
+			"an earlier plan with voters %s may have been committed: only %d of %d of them report it as uncommitted",
+			describeVoters(plan), free, len(plan.GetVoters()))
 	}
 	return nil
 }

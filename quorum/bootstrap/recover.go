@@ -102,7 +102,8 @@ func (f *recoverFlow) run(ctx context.Context) error {
 	}
 	if refused, ok := exit.AsRefused(err); ok {
 		if err := f.abandonAll(ctx); err != nil {
-			refused.Fix = fmt.Sprintf("run the command with --abandon, because the prepared recovery could not be removed: %v", err)
+			refused.Fix = fmt.Sprintf(
+				"run the command with --abandon, because the prepared recovery could not be removed: %v", err)
 		}
 	}
 	if err != nil {
@@ -131,14 +132,16 @@ func (f *recoverFlow) decide(ctx context.Context) error {
 			}
 			return err
 		}
-		f.opts.Progress(fmt.Sprintf("waiting up to %s for the unreachable nodes %s", unreachableWait, recovery.JoinIDs(unreachable)))
+		f.opts.Progress(fmt.Sprintf("waiting up to %s for the unreachable nodes %s",
+			unreachableWait, recovery.JoinIDs(unreachable)))
 		if !sleep.For(ctx, unreachableWait-time.Since(f.began)) {
 			return ctx.Err()
 		}
 	}
 }
 
-// checkMajorityLost completes the evidence of a survey and checks it. It returns the members that did not respond at all.
+// checkMajorityLost completes the evidence of a survey and checks it.
+// It returns the members that did not respond at all.
 func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreachable []int32, err error) {
 	s.Lineage, s.Members, s.Lost = f.choice.Source.Lineage, f.choice.Members(f.image), f.Lost
 	if err := s.CheckSurvivors(); err != nil {
@@ -183,7 +186,8 @@ func (f *recoverFlow) checkAgain(ctx context.Context) error {
 	}
 	later, err := recovery.Choose(s.witnesses())
 	if err == nil && f.choice.Misses(later) {
-		return exit.Refused("nothing was changed; repeat the command", "newer metadata appeared during the recovery, up to offset %d", max(later.Known, later.End.Next)-1)
+		return exit.Refused("nothing was changed; repeat the command",
+			"newer metadata appeared during the recovery, up to offset %d", max(later.Known, later.End.Next)-1)
 	}
 	if err != nil && !errors.Is(err, recovery.ErrNoCopy) { // the copy is staged, so its source is no longer needed
 		return exit.Refused("nothing was changed; repeat the command", "%v", err)

@@ -83,7 +83,8 @@ func (f *recoverFlow) refuseIfOldQuorumReturned(ctx context.Context, committed V
 // isWholeQuorum reports whether all requested voters have committed the plan, and no other node votes with them.
 func (f *recoverFlow) isWholeQuorum(plan *quorumv1.Plan) bool {
 	for _, v := range f.voters {
-		if s := f.status[v.NodeID]; !holds(s, plan, quorumv1.NodeState_NODE_STATE_FORMATTED) || !f.seesWantedVoters(v) || s.GetRolledBack() != "" {
+		s := f.status[v.NodeID]
+		if !holds(s, plan, quorumv1.NodeState_NODE_STATE_FORMATTED) || !f.seesWantedVoters(v) || s.GetRolledBack() != "" {
 			return false
 		}
 	}
@@ -105,7 +106,8 @@ func (f *recoverFlow) prepareRecovery(ctx context.Context, report []byte) error 
 			return fmt.Errorf("prepare node %d at %s: %w", v.NodeID, v.Address, err)
 		}
 		if refusal != "" {
-			return exit.Refused("nothing was changed; run `skiff doctor`", "node %d at %s rejected the recovery: %s", v.NodeID, v.Address, refusal)
+			return exit.Refused("nothing was changed; run `skiff doctor`", "node %d at %s rejected the recovery: %s",
+				v.NodeID, v.Address, refusal)
 		}
 	}
 	f.advance("preparing", len(voters), len(voters))

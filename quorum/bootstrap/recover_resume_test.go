@@ -10,15 +10,16 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// overtakeRecovery interrupts a recovery on nodes 101, 104 and 105 after its first commit. Then nodes 102 and 103 return,
-// and continue the old quorum. It returns the voters of the recovery.
+// overtakeRecovery interrupts a recovery on nodes 101, 104 and 105 after its first commit. Then nodes 102 and 103
+// return, and continue the old quorum. It returns the voters of the recovery.
 func overtakeRecovery(t *testing.T, c *quorumtest.Cluster) []bootstrap.Voter {
 	t.Helper()
 	loseMajority(c)
 	c.Add(104)
 	c.Add(105)
 	voters := append(c.Voters()[:1], c.Voters()[3:]...)
-	if _, err := recoverUntil(t, c, voters, bootstrap.Recovery{Lost: []int32{102, 103}}, "committing on node 104"); err == nil {
+	_, err := recoverUntil(t, c, voters, bootstrap.Recovery{Lost: []int32{102, 103}}, "committing on node 104")
+	if err == nil {
 		t.Fatal("the recovery was not interrupted")
 	}
 	c.Start(c.Nodes[1])
@@ -67,7 +68,8 @@ func TestUnfinishedRecoveryDoesNotHideNewerMetadata(t *testing.T) {
 	})
 }
 
-// The old directory of node 101 has the plan of the first recovery, and a configuration with one voter: its replacement.
+// The old directory of node 101 has the plan of the first recovery, and a configuration with one voter: its
+// replacement.
 func TestReplacedNodeOfARecoveryCanBeRecoveredAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -105,7 +105,8 @@ func (f *recoverFlow) chooseCopy(ctx context.Context, s *survey) (err error) {
 }
 
 // refuseIfOvertaken refuses if the chosen copy is from an interrupted recovery or restore, and the old quorum has
-// committed more. A lineage stops the old nodes only once it has had an active controller, so they may have run for weeks.
+// committed more. A lineage stops the old nodes only once it has had an active controller, so they may have run for
+// weeks.
 func (f *recoverFlow) refuseIfOvertaken(s *survey) error {
 	if f.image.ClaimOffset() >= 0 || f.choice.Known > f.image.NextOffset() {
 		return nil
@@ -116,7 +117,8 @@ func (f *recoverFlow) refuseIfOvertaken(s *survey) error {
 		}) {
 			source := f.choice.Source
 			return exit.Refused(fmt.Sprintf("nothing was changed. To keep that metadata, start the nodes of lineage %s with empty directories; to drop it, stop or omit %s", source.Lineage, c.Name),
-				"%s has lineage %s, which has never had an active controller, and lacks committed metadata that %s has", source.Name, source.Lineage, c.Name)
+				"%s has lineage %s, which has never had an active controller, and lacks committed metadata that %s has",
+				source.Name, source.Lineage, c.Name)
 		}
 	}
 	return nil
@@ -182,9 +184,11 @@ func (f *recoverFlow) noteRollback(leader inspection) {
 }
 
 // excludeIfRolledBack makes a copy unusable after a rollback, unless it certainly has changes that the quorum has lost.
-// Any other copy may have followed the quorum since. Its offset may then be the highest, although it lacks those changes.
+// Any other copy may have followed the quorum since.
+// Its offset may then be the highest, although it lacks those changes.
 func (f *recoverFlow) excludeIfRolledBack(w *recovery.Witness) {
-	if len(f.lostBrokers) == 0 || slices.Contains(f.lostBrokers, w.BrokerID) || f.rolledBackEnd.Lacks(w.Committed, f.rolledBackEnd.Next-1) {
+	if len(f.lostBrokers) == 0 || slices.Contains(f.lostBrokers, w.BrokerID) ||
+		f.rolledBackEnd.Lacks(w.Committed, f.rolledBackEnd.Next-1) {
 		return
 	}
 	w.Committed, w.Tail, w.Unusable = recovery.Position{}, nil, "it has the metadata of the disks that were rolled back"
@@ -216,7 +220,8 @@ func (f *recoverFlow) addNode(s *survey, n inspection) error {
 		return err
 	}
 	s.Survivors = append(s.Survivors, recovery.Survivor{
-		NodeID: st.GetNodeId(), Directory: directory, Lineage: w.Lineage, Log: *w.Log, Faulty: st.GetFrozen() != "" || w.Unusable != "",
+		NodeID: st.GetNodeId(), Directory: directory, Lineage: w.Lineage, Log: *w.Log, Faulty: st.GetFrozen() != "" ||
+			w.Unusable != "",
 		Leader: st.GetLeaderId(), Brokers: n.GetBrokers(), NewVoter: f.isNewVoter(st.GetNodeId(), directory),
 		Interrupted: f.plan == nil && st.GetState() == quorumv1.NodeState_NODE_STATE_PREPARED,
 	})
@@ -227,7 +232,8 @@ func (f *recoverFlow) addNode(s *survey, n inspection) error {
 		w.Committed, w.Tail, w.Unusable = recovery.Position{}, nil, "the disk was rolled back"
 	}
 	s.copies = append(s.copies, Copy{Witness: w, Load: func(ctx context.Context, next int64) (*fsm.Image, error) {
-		return f.nodes.download(ctx, n.address, &quorumv1.DownloadCopyRequest{Source: &quorumv1.DownloadCopyRequest_NextMetadataOffset{NextMetadataOffset: next}})
+		return f.nodes.download(ctx, n.address,
+			&quorumv1.DownloadCopyRequest{Source: &quorumv1.DownloadCopyRequest_NextMetadataOffset{NextMetadataOffset: next}})
 	}})
 	return nil
 }
@@ -250,7 +256,8 @@ func (f *recoverFlow) addBrokers(s *survey, nodes []inspection, elapsed time.Dur
 			if slices.Contains(addressesOf(f.voters), n.address) {
 				reachesVoter[b.GetBrokerId()] = true
 			}
-			if id := b.GetBrokerId(); !f.isOtherCluster(b.GetClusterId()) && (latest[id] == nil || b.GetAgeMs() < latest[id].GetAgeMs()) {
+			id := b.GetBrokerId()
+			if !f.isOtherCluster(b.GetClusterId()) && (latest[id] == nil || b.GetAgeMs() < latest[id].GetAgeMs()) {
 				latest[id], via[id] = b, n.address
 			}
 		}
@@ -274,7 +281,8 @@ func (f *recoverFlow) addBrokers(s *survey, nodes []inspection, elapsed time.Dur
 		}
 		f.excludeIfRolledBack(&w)
 		s.copies = append(s.copies, Copy{Witness: w, Load: func(ctx context.Context, _ int64) (*fsm.Image, error) {
-			return f.nodes.download(ctx, via[id], &quorumv1.DownloadCopyRequest{Source: &quorumv1.DownloadCopyRequest_BrokerId{BrokerId: id}})
+			return f.nodes.download(ctx, via[id],
+				&quorumv1.DownloadCopyRequest{Source: &quorumv1.DownloadCopyRequest_BrokerId{BrokerId: id}})
 		}})
 	}
 	return nil

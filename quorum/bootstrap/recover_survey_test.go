@@ -47,7 +47,8 @@ func reportsAt(address string, age time.Duration, brokers ...int32) inspection {
 	n := inspection{InspectResponse: &quorumv1.InspectResponse{}, address: address}
 	for _, id := range brokers {
 		n.Brokers = append(n.Brokers, &quorumv1.BrokerPosition{
-			BrokerId: id, ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{1}}.Proto(), AgeMs: age.Milliseconds(),
+			BrokerId: id, ClusterId: fsm.UUID{1}.String(),
+			Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{1}}.Proto(), AgeMs: age.Milliseconds(),
 		})
 	}
 	return n

@@ -19,7 +19,9 @@ import (
 )
 
 // recoverUntil runs a recovery, and interrupts it at the first progress line that contains stopAt, if that is not "".
-func recoverUntil(t *testing.T, c *quorumtest.Cluster, voters []bootstrap.Voter, r bootstrap.Recovery, stopAt string) (bootstrap.Recovered, error) {
+func recoverUntil(
+	t *testing.T, c *quorumtest.Cluster, voters []bootstrap.Voter, r bootstrap.Recovery, stopAt string,
+) (bootstrap.Recovered, error) {
 	t.Helper()
 	ctx, opts := untilProgress(t, c, stopAt)
 	return bootstrap.Recover(ctx, voters, r, opts)
@@ -52,7 +54,8 @@ func loseMajority(c *quorumtest.Cluster) *fsm.Image {
 func wantRecoveryRefused(t *testing.T, err error, text string) {
 	t.Helper()
 	var refused *exit.Error
-	if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause+refused.Fix, text) {
+	if !errors.As(err, &refused) || refused.Code != exit.CodeRefused ||
+		!strings.Contains(refused.Cause+refused.Fix, text) {
 		t.Fatalf("got %v, want a refusal with %q", err, text)
 	}
 }
@@ -70,7 +73,9 @@ func TestInterruptedRecoveryResumes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
-		for _, stopAt := range []string{"preparing node 102", "committing on node 101", "committing on node 102", "committing on node 103"} {
+		for _, stopAt := range []string{
+			"preparing node 102", "committing on node 101", "committing on node 102", "committing on node 103",
+		} {
 			lost := loseMajority(c)
 			for _, n := range c.Nodes[1:] {
 				n.Dir = t.TempDir()
@@ -86,7 +91,8 @@ func TestInterruptedRecoveryResumes(t *testing.T) {
 			c.Crash(c.Nodes[0])
 			c.Start(c.Nodes[0])
 			done, err := recoverUntil(t, c, c.Voters(), bootstrap.Recovery{}, "")
-			if err != nil || done.Report.Unknown.First != lost.NextOffset() || done.Lineage.Number != lost.Lineage().ID.Number+1 {
+			if err != nil || done.Report.Unknown.First != lost.NextOffset() ||
+				done.Lineage.Number != lost.Lineage().ID.Number+1 {
 				t.Fatalf("%s: %+v, %v", stopAt, done, err)
 			}
 			wantLineage(t, c, done.Lineage)
@@ -202,11 +208,13 @@ func TestFalseBrokerReportsHaveNoLastingEffect(t *testing.T) {
 		node := quorumv1.NewRecoveryServiceClient(conn)
 		report := func(id int32, clusterID string, next int64) error {
 			_, err := node.ReportPosition(t.Context(), &quorumv1.ReportPositionRequest{Position: &quorumv1.BrokerPosition{
-				BrokerId: id, ClusterId: clusterID, Lineage: img.Lineage().ID.Proto(), Applied: recovery.Position{Next: next}.Proto(),
+				BrokerId: id, ClusterId: clusterID, Lineage: img.Lineage().ID.Proto(),
+				Applied: recovery.Position{Next: next}.Proto(),
 			}})
 			return err
 		}
-		if report(-1, img.ClusterID(), 1) == nil || report(1, "x", 1) == nil || report(1, strings.Repeat("x", 1000), 1) == nil {
+		if report(-1, img.ClusterID(), 1) == nil || report(1, "x", 1) == nil ||
+			report(1, strings.Repeat("x", 1000), 1) == nil {
 			t.Error("an invalid report was accepted")
 		}
 		if err := report(1, img.ClusterID(), 1000); err != nil {
@@ -219,7 +227,8 @@ func TestFalseBrokerReportsHaveNoLastingEffect(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if found, err := node.Inspect(t.Context(), &quorumv1.InspectRequest{}); err != nil || len(found.GetBrokers()) != 1024 {
+		if found, err := node.Inspect(t.Context(), &quorumv1.InspectRequest{}); err != nil ||
+			len(found.GetBrokers()) != 1024 {
 			t.Fatalf("the node keeps %d reports: %v", len(found.GetBrokers()), err)
 		}
 	})

@@ -51,7 +51,8 @@ type Restored struct {
 	Running []int32
 	// Newer describes the newer copies of the metadata that GoBack drops.
 	Newer []string
-	// NotAsked lists the brokers of the snapshot that have not responded and are not witnesses. They may have newer metadata.
+	// NotAsked lists the brokers of the snapshot that have not responded and are not witnesses.
+	// They may have newer metadata.
 	NotAsked []int32
 }
 
@@ -72,7 +73,8 @@ func Restore(ctx context.Context, voters []Voter, r Restoration, opts Options) (
 	defer f.close()
 	f.restore = &restoreState{Restoration: r, known: known}
 	f.addAddresses(r.Controllers...)
-	for _, w := range append([]recovery.Witness{recovery.FromImage("snapshot", recovery.NoBroker, r.Image)}, r.Witnesses...) {
+	for _, w := range append([]recovery.Witness{recovery.FromImage("snapshot", recovery.NoBroker, r.Image)},
+		r.Witnesses...) {
 		f.addAddresses(w.Controllers...)
 	}
 	err = f.run(ctx, r.DryRun)
@@ -99,7 +101,8 @@ type restoreState struct {
 // nodes may have returned since the interruption.
 func (f *flow) refuseIfRunning(ctx context.Context) (err error) {
 	committed := len(slices.DeleteFunc(slices.Clone(f.voters), func(v Voter) bool { return !f.formatted(v) }))
-	if f.restore == nil || !f.restore.Replace || committed > len(f.voters)/2 { // with a majority, the new quorum may be running
+	// With a majority, the new quorum may be running.
+	if f.restore == nil || !f.restore.Replace || committed > len(f.voters)/2 {
 		return nil
 	}
 	e := recovery.RestoreEvidence{Plan: f.plan, Committed: committed > 0, EndRunning: f.restore.EndRunning}
@@ -123,7 +126,8 @@ func (r *Restoration) check(clusterID string) (fsm.LineageParams, error) {
 	case r.Replace && clusterID != "" && clusterID != own:
 		return fsm.LineageParams{}, fmt.Errorf("%w: a restore that replaces cluster %s cannot use the different cluster id %s", ErrRestoration, own, clusterID)
 	case !r.Replace && clusterID == own:
-		return fsm.LineageParams{}, fmt.Errorf("%w: cluster id %s is the snapshot's own; use it only to replace that cluster", ErrRestoration, own)
+		return fsm.LineageParams{}, fmt.Errorf("%w: cluster id %s is the snapshot's own; use it only to replace that cluster",
+			ErrRestoration, own)
 	}
 	known := fsm.LineageParams{Number: r.Image.Lineage().ID.Number + 1}
 	for _, w := range r.Witnesses {
@@ -136,7 +140,8 @@ func (r *Restoration) check(clusterID string) (fsm.LineageParams, error) {
 		if !r.Replace { // a separate cluster supersedes no lineage
 			continue
 		}
-		for _, a := range r.Image.Lineage().Unrelated(fsm.Lineage{ID: w.Lineage, Ancestors: w.Ancestors}, r.Image.NextOffset()) {
+		for _, a := range r.Image.Lineage().Unrelated(fsm.Lineage{ID: w.Lineage, Ancestors: w.Ancestors},
+			r.Image.NextOffset()) {
 			if !hasLineage(known.Replaced, a) {
 				known.Replaced = append(known.Replaced, a)
 			}
@@ -153,7 +158,8 @@ func hasLineage(list []fsm.Ancestor, a fsm.Ancestor) bool {
 func (r *restoreState) missesWitnesses(plan *quorumv1.Plan) bool {
 	s := plan.GetSnapshot()
 	replaced, err := fsm.AncestorsFromProto(s.GetReplaced())
-	return err != nil || plan.GetLineage().GetNumber() < r.known.Number || s.GetKnownNextMetadataOffset() < r.known.KnownNextOffset ||
+	return err != nil || plan.GetLineage().GetNumber() < r.known.Number ||
+		s.GetKnownNextMetadataOffset() < r.known.KnownNextOffset ||
 		s.GetKnownControllerEpoch() < r.known.KnownEpoch ||
 		slices.ContainsFunc(r.known.Replaced, func(a fsm.Ancestor) bool { return !hasLineage(replaced, a) })
 }
@@ -168,7 +174,8 @@ func (r *restoreState) differs(plan *quorumv1.Plan) string {
 	case string(s.GetSourceDigest()) != string(digest[:]):
 		return fmt.Sprintf("the restore of another snapshot (digest %x, not %s)", s.GetSourceDigest(), digest)
 	case r.Replace && plan.GetClusterId() != r.Image.ClusterID():
-		return fmt.Sprintf("a restore as the new cluster %s, not as a replacement of cluster %s", plan.GetClusterId(), r.Image.ClusterID())
+		return fmt.Sprintf("a restore as the new cluster %s, not as a replacement of cluster %s",
+			plan.GetClusterId(), r.Image.ClusterID())
 	case !r.Replace && plan.GetClusterId() == r.Image.ClusterID():
 		return fmt.Sprintf("a restore that replaced cluster %s instead of creating a new one", plan.GetClusterId())
 	case r.missesWitnesses(plan):
@@ -198,8 +205,8 @@ func (r *restoreState) adopt(plan *quorumv1.Plan) (bool, error) {
 	return proto.Equal(r.snapshot, s), nil
 }
 
-// buildFirstImage builds the new lineage's first image and computes its size and checksum. It leaves the invariant check to the
-// voters, because this process already holds two images in memory.
+// buildFirstImage builds the new lineage's first image and computes its size and checksum. It leaves the invariant
+// check to the voters, because this process already holds two images in memory.
 func (r *restoreState) buildFirstImage(params fsm.LineageParams) error {
 	img, err := fsm.StartLineage(r.Image, params)
 	if err != nil {
@@ -218,8 +225,8 @@ func (r *restoreState) buildFirstImage(params fsm.LineageParams) error {
 	return nil
 }
 
-// refuseDeniedVoters refuses a voter whose certificate the restored metadata denies. The other voters and the brokers would
-// not connect to it, and only an active controller can undo a denial.
+// refuseDeniedVoters refuses a voter whose certificate the restored metadata denies. The other voters and the brokers
+// would not connect to it, and only an active controller can undo a denial.
 func (f *flow) refuseDeniedVoters() error {
 	list := access.DenyList(f.restore.Image)
 	for _, v := range f.voters {
@@ -261,14 +268,16 @@ func (f *flow) refuseIfNewer(ctx context.Context) error {
 		newer, silent := recovery.Newer(r.Image, slices.Concat(r.Witnesses, copies), f.brokersRunning)
 		_, r.notAsked = recovery.Newer(r.Image, slices.Concat(r.Witnesses, copies), down)
 		if last && len(silent) > 0 {
-			newer = append(newer, "these brokers are running, but do not report their metadata to the new voters: "+recovery.JoinIDs(silent))
+			newer = append(newer,
+				"these brokers are running, but do not report their metadata to the new voters: "+recovery.JoinIDs(silent))
 		}
 		switch {
 		case r.GoBack && (!r.DryRun || len(newer) > 0): // only a dry run waits for reports
 			r.newer = newer
 			return nil
 		case len(newer) > 0:
-			return fmt.Errorf("%w: the snapshot ends at offset %d; %s", ErrNewerMetadata, r.Image.AppliedOffset(), strings.Join(newer, "; "))
+			return fmt.Errorf("%w: the snapshot ends at offset %d; %s",
+				ErrNewerMetadata, r.Image.AppliedOffset(), strings.Join(newer, "; "))
 		case len(silent) == 0 && (!f.opts.WatchForBrokers || uptime >= BrokerWatch):
 			return nil
 		case !sleep.For(ctx, surveyInterval):
@@ -277,8 +286,8 @@ func (f *flow) refuseIfNewer(ctx context.Context) error {
 	}
 }
 
-// reportedCopies returns the positions of the old members that respond, and of the brokers that report to them or to the
-// voters. uptime is that of the node that started last, because a broker may know only that address.
+// reportedCopies returns the positions of the old members that respond, and of the brokers that report to them or to
+// the voters. uptime is that of the node that started last, because a broker may know only that address.
 func (f *flow) reportedCopies(ctx context.Context) (copies []recovery.Witness, uptime time.Duration, _ error) {
 	uptime = BrokerWatch
 	for _, address := range slices.Concat(addressesOf(f.voters), f.oldMembers) {

@@ -27,9 +27,12 @@ func lost(t *testing.T) *fsm.Image {
 		t.Fatal(err)
 	}
 	leader, epoch := int32(1), int32(7)
-	records := []*metadatav1.Record{broker(1, 1), broker(2, 2), unfenced(1, 1), unfenced(2, 2), {Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{TopicId: fsm.UUID{3}.Bytes(), Name: "orders"}}}}
+	records := []*metadatav1.Record{broker(1, 1), broker(2, 2), unfenced(1, 1), unfenced(2, 2), {
+		Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{TopicId: fsm.UUID{3}.Bytes(), Name: "orders"}},
+	}}
 	records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
-		TopicId: fsm.UUID{3}.Bytes(), Replicas: []int32{1, 2}, Isr: []int32{1, 2}, Leader: leader, LeaderEpoch: epoch, PartitionEpoch: epoch,
+		TopicId: fsm.UUID{3}.Bytes(), Replicas: []int32{1, 2}, Isr: []int32{1, 2},
+		Leader: leader, LeaderEpoch: epoch, PartitionEpoch: epoch,
 		Directories: [][]byte{fsm.UUID{4, 1}.Bytes(), fsm.UUID{4, 2}.Bytes()},
 	}}})
 	img, _, err = fsm.FoldBatches(img, []*metadatav1.Batch{{RequestId: fsm.UUID{5}.Bytes(), Records: records}}, 3)
@@ -69,14 +72,18 @@ func checkRestored(t *testing.T, c *quorumtest.Cluster, done bootstrap.Restored)
 	t.Helper()
 	awaitOne(t, c)
 	img := c.Active().Image()
-	if img.ClusterID() != done.ClusterID || img.Lineage().ID != done.Lineage || !img.Lineage().Descends(done.Before.Lineage().ID) {
-		t.Errorf("cluster %s, lineage %+v; the restore said %s, %s", img.ClusterID(), img.Lineage(), done.ClusterID, done.Lineage)
+	if img.ClusterID() != done.ClusterID || img.Lineage().ID != done.Lineage ||
+		!img.Lineage().Descends(done.Before.Lineage().ID) {
+		t.Errorf("cluster %s, lineage %+v; the restore said %s, %s",
+			img.ClusterID(), img.Lineage(), done.ClusterID, done.Lineage)
 	}
 	if img.NumTopics() != done.Before.NumTopics() || img.NumLeaderless() != img.NumPartitions() || img.Confirmed() {
-		t.Errorf("%d topics, %d of %d partitions without a leader, confirmed %t", img.NumTopics(), img.NumLeaderless(), img.NumPartitions(), img.Confirmed())
+		t.Errorf("%d topics, %d of %d partitions without a leader, confirmed %t",
+			img.NumTopics(), img.NumLeaderless(), img.NumPartitions(), img.Confirmed())
 	}
 	if img.NextOffset() <= done.Before.NextOffset() || img.ControllerEpoch() <= done.Before.ControllerEpoch() {
-		t.Errorf("offset %d after %d, controller epoch %d after %d", img.NextOffset(), done.Before.NextOffset(), img.ControllerEpoch(), done.Before.ControllerEpoch())
+		t.Errorf("offset %d after %d, controller epoch %d after %d",
+			img.NextOffset(), done.Before.NextOffset(), img.ControllerEpoch(), done.Before.ControllerEpoch())
 	}
 	if err := fsm.Check(img); err != nil {
 		t.Error(err)
@@ -89,7 +96,8 @@ func TestRestoreBeginsANewLineage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
 		r := bootstrap.Restoration{Image: lost(t), Replace: true}
-		planned, err := restoreWith(t, c, bootstrap.Restoration{Image: r.Image, Replace: true, DryRun: true}, bootstrap.Options{})
+		planned, err := restoreWith(t, c,
+			bootstrap.Restoration{Image: r.Image, Replace: true, DryRun: true}, bootstrap.Options{})
 		if err != nil || planned.ClusterID != r.Image.ClusterID() || c.Nodes[0].Status().Formatted {
 			t.Fatalf("dry run: %+v, %v", planned.Result, err)
 		}
@@ -99,7 +107,8 @@ func TestRestoreBeginsANewLineage(t *testing.T) {
 		}
 		checkRestored(t, c, done)
 		again, err := restoreWith(t, c, r, bootstrap.Options{})
-		if err != nil || !again.AlreadyInitialised || again.Lineage != done.Lineage || again.After.Digest() != done.After.Digest() {
+		if err != nil || !again.AlreadyInitialised || again.Lineage != done.Lineage ||
+			again.After.Digest() != done.After.Digest() {
 			t.Errorf("again: %+v, %v", again.Result, err)
 		}
 		for _, n := range c.Nodes {
@@ -126,7 +135,8 @@ func TestRestoreOfSomethingElseIsRefused(t *testing.T) {
 		_, err = restoreWith(t, c, bootstrap.Restoration{Image: done.After}, bootstrap.Options{})
 		wantRefused(t, err, "another snapshot", img.Digest().String())
 		witness := recovery.Witness{Name: "w", ClusterID: img.ClusterID(), Lineage: fsm.LineageID{Number: 5, UUID: fsm.UUID{8}}}
-		_, err = restoreWith(t, c, bootstrap.Restoration{Image: img, Witnesses: []recovery.Witness{witness}}, bootstrap.Options{})
+		_, err = restoreWith(t, c,
+			bootstrap.Restoration{Image: img, Witnesses: []recovery.Witness{witness}}, bootstrap.Options{})
 		wantRefused(t, err, "did not account for")
 		_, err = restoreWith(t, c, bootstrap.Restoration{Image: img}, bootstrap.Options{ClusterID: fsm.UUID{9}.String()})
 		wantRefused(t, err, fsm.UUID{9}.String())
@@ -145,11 +155,14 @@ func TestContradictoryRestorationsAreRefused(t *testing.T) {
 		r         bootstrap.Restoration
 		clusterID string
 	}{
-		"replaces under another id":      {bootstrap.Restoration{Image: img, Replace: true}, fsm.UUID{9}.String()},
-		"a drill under the old id":       {bootstrap.Restoration{Image: img}, img.ClusterID()},
-		"a witness from another cluster": {bootstrap.Restoration{Image: img, Witnesses: []recovery.Witness{{Name: "w", ClusterID: fsm.UUID{7}.String()}}}, ""},
+		"replaces under another id": {bootstrap.Restoration{Image: img, Replace: true}, fsm.UUID{9}.String()},
+		"a drill under the old id":  {bootstrap.Restoration{Image: img}, img.ClusterID()},
+		"a witness from another cluster": {
+			bootstrap.Restoration{Image: img, Witnesses: []recovery.Witness{{Name: "w", ClusterID: fsm.UUID{7}.String()}}}, "",
+		},
 	} {
-		if _, err := bootstrap.Restore(t.Context(), voters, c.r, bootstrap.Options{ClusterID: c.clusterID}); !errors.Is(err, bootstrap.ErrRestoration) {
+		_, err := bootstrap.Restore(t.Context(), voters, c.r, bootstrap.Options{ClusterID: c.clusterID})
+		if !errors.Is(err, bootstrap.ErrRestoration) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -161,10 +174,13 @@ func TestWitnessesRaiseTheNewNumbers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 1, nil)
 		img := lost(t)
-		done, err := restoreWith(t, c, bootstrap.Restoration{Image: img, Replace: true, GoBack: true, Witnesses: []recovery.Witness{
-			{Name: "a", ClusterID: img.ClusterID(), Lineage: fsm.LineageID{Number: 4, UUID: fsm.UUID{8}}, Reached: recovery.Position{Next: 10, Epoch: 1 << 40}},
-			{Name: "b", ClusterID: img.ClusterID(), Lineage: img.Lineage().ID, Reached: recovery.Position{Next: 1 << 50, Epoch: 5}},
-		}}, bootstrap.Options{})
+		done, err := restoreWith(t,
+			c, bootstrap.Restoration{Image: img, Replace: true, GoBack: true, Witnesses: []recovery.Witness{
+				{Name: "a", ClusterID: img.ClusterID(), Lineage: fsm.LineageID{
+					Number: 4, UUID: fsm.UUID{8},
+				}, Reached: recovery.Position{Next: 10, Epoch: 1 << 40}},
+				{Name: "b", ClusterID: img.ClusterID(), Lineage: img.Lineage().ID, Reached: recovery.Position{Next: 1 << 50, Epoch: 5}},
+			}}, bootstrap.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -264,7 +280,8 @@ func TestInitDoesNotEndARestore(t *testing.T) {
 			tool := &dyingTool{left: left, dial: c.Net.Host("tool").Dial}
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
-			_, err := bootstrap.Restore(ctx, c.Voters(), bootstrap.Restoration{Image: lost(t), Replace: true}, bootstrap.Options{Dial: tool.Dial, AttemptTimeout: time.Second})
+			_, err := bootstrap.Restore(ctx, c.Voters(), bootstrap.Restoration{Image: lost(t), Replace: true},
+				bootstrap.Options{Dial: tool.Dial, AttemptTimeout: time.Second})
 			finished = err == nil
 			time.Sleep(time.Second) // let the dead client's requests finish
 			formatted := 0
@@ -338,7 +355,8 @@ func TestInitNamesADiskThatWasLostAfterARestore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
-		if _, err := restoreWith(t, c, bootstrap.Restoration{Image: lost(t), Replace: true}, bootstrap.Options{}); err != nil {
+		if _, err := restoreWith(t, c, bootstrap.Restoration{Image: lost(t), Replace: true},
+			bootstrap.Options{}); err != nil {
 			t.Fatal(err)
 		}
 		c.Wipe(c.Nodes[2])
@@ -352,7 +370,9 @@ func TestRestoreDropsNewerMetadataOnlyOnPurpose(t *testing.T) {
 	img := lost(t)
 	own, next := img.Lineage().ID, img.NextOffset()
 	witness := func(lineage fsm.LineageID, next int64) bootstrap.Restoration {
-		return bootstrap.Restoration{Witnesses: []recovery.Witness{{Name: "w", ClusterID: img.ClusterID(), Lineage: lineage, Reached: recovery.Position{Next: next}}}}
+		return bootstrap.Restoration{Witnesses: []recovery.Witness{
+			{Name: "w", ClusterID: img.ClusterID(), Lineage: lineage, Reached: recovery.Position{Next: next}},
+		}}
 	}
 	brokers := func(err error) bootstrap.Restoration {
 		return bootstrap.Restoration{AskBroker: func(context.Context, string, *fsm.Broker) (int32, error) { return -1, err }}

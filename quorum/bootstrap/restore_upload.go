@@ -60,7 +60,8 @@ func (f *flow) stage(ctx context.Context, v Voter) error {
 		return fmt.Errorf("upload the snapshot to node %d at %s: %w; repeat the command to resume", v.NodeID, v.Address, err)
 	}
 	if refusal != "" {
-		return exit.Refused("check the node with skiff quorum status", "node %d at %s rejected the snapshot: %s", v.NodeID, v.Address, refusal)
+		return exit.Refused("check the node with skiff quorum status", "node %d at %s rejected the snapshot: %s",
+			v.NodeID, v.Address, refusal)
 	}
 	return nil
 }
@@ -76,7 +77,8 @@ func (f *flow) send(ctx context.Context, v Voter, watch *time.Timer) (refusal st
 		return "", err
 	}
 	parts := &stageWriter{stream: stream, watch: watch, report: func(sent int64) {
-		f.opts.Advance(Phase{Name: fmt.Sprint("uploading to node ", v.NodeID), Done: sent, Total: f.restore.snapshot.GetSizeBytes(), Unit: "bytes"})
+		f.opts.Advance(Phase{Name: fmt.Sprint("uploading to node ",
+			v.NodeID), Done: sent, Total: f.restore.snapshot.GetSizeBytes(), Unit: "bytes"})
 	}}
 	first := &quorumv1.StageSnapshotRequest{PlanId: f.plan.GetPlanId(), Snapshot: f.plan.GetSnapshot(), Recovery: f.restore.inPlace}
 	err = stream.Send(first)

@@ -32,7 +32,8 @@ type inspection struct {
 }
 
 // search asks all addresses concurrently for their status. With disks, each node that responds also reads its disk.
-// Then search fails if a node or a new voter cannot do that, because it may be part of a majority, or have the best copy.
+// Then search fails if a node or a new voter cannot do that, because it may be part of a majority, or have the best
+// copy.
 func (f *flow) search(ctx context.Context, addresses []string, disks bool) ([]inspection, error) {
 	f.nodes.close() // a connection that is waiting to retry would repeat its last error without dialing
 	list, errs := make([]inspection, len(addresses)), make([]error, len(addresses))

@@ -190,7 +190,10 @@ func newServices(conn *grpc.ClientConn) services {
 }
 
 // invoke calls a unary method on the active controller, with the retries of [Client.call].
-func invoke[Req, Resp any](ctx context.Context, c *Client, method func(services, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req, repeatable bool) (Resp, error) {
+func invoke[Req, Resp any](
+	ctx context.Context, c *Client,
+	method func(services, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req, repeatable bool,
+) (Resp, error) {
 	var resp Resp
 	err := c.call(ctx, repeatable, func(ctx context.Context, conn *grpc.ClientConn) error {
 		var err error

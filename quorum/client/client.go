@@ -188,7 +188,8 @@ func (c *Client) unary(ctx context.Context, method string, req, reply any, conn 
 		return invoke(ctx, method, req, reply, conn, opts...)
 	}
 	var header metadata.MD
-	err := invoke(metadata.AppendToOutgoingContext(ctx, c.callMetadata()...), method, req, reply, conn, append(opts, grpc.Header(&header))...)
+	err := invoke(metadata.AppendToOutgoingContext(ctx, c.callMetadata()...),
+		method, req, reply, conn, append(opts, grpc.Header(&header))...)
 	if mismatch := c.checkHeader(conn.CanonicalTarget(), header); mismatch != nil {
 		return errors.Join(mismatch, err)
 	}
@@ -196,6 +197,9 @@ func (c *Client) unary(ctx context.Context, method string, req, reply any, conn 
 }
 
 // stream is the interceptor that sends the cluster id and lineage. The code that opens a stream must call checkHeader.
-func (c *Client) stream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c *Client) stream(
+	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn,
+	method string, open grpc.Streamer, opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	return open(metadata.AppendToOutgoingContext(ctx, c.callMetadata()...), desc, conn, method, opts...)
 }

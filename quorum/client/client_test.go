@@ -83,7 +83,8 @@ func TestFailoverIsFoundInTensOfMilliseconds(t *testing.T) {
 				asked := make(chan error, 1)
 				begin := time.Now()
 				go func() {
-					_, err := c.ReserveProducerIDs(within(t, 30*time.Second), &controllerv1.ReserveProducerIDsRequest{BrokerId: b.id, BrokerEpoch: b.epoch})
+					_, err := c.ReserveProducerIDs(within(t, 30*time.Second),
+						&controllerv1.ReserveProducerIDsRequest{BrokerId: b.id, BrokerEpoch: b.epoch})
 					asked <- err
 				}()
 				time.Sleep(200 * time.Millisecond)
@@ -118,7 +119,8 @@ func TestRequestInABlackholeIsRepeatedElsewhere(t *testing.T) {
 		}
 		q.Node(1).Blackhole(true)
 		q.Lead(2)
-		_, err := c.CreateTopics(within(t, 2*time.Second), anonymous(topicsRequest("t"))) // not repeatable: it may have been done
+		// Not repeatable: it may have been done.
+		_, err := c.CreateTopics(within(t, 2*time.Second), anonymous(topicsRequest("t")))
 		if e := asError(t, err); e.Code != controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN {
 			t.Fatalf("got %v", e)
 		}
@@ -160,7 +162,8 @@ func TestAnIdentifiedRequestIsRepeatedElsewhere(t *testing.T) {
 		other := topicsRequest("t")
 		other.Context.RequestId = fsm.UUID{43}.Bytes()
 		denied, err := c.CreateTopics(within(t, time.Minute), other)
-		if err != nil || denied.GetTopics()[0].GetError().GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
+		if err != nil ||
+			denied.GetTopics()[0].GetError().GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
 			t.Fatalf("another request: %v, %v", denied, err)
 		}
 	})
@@ -193,7 +196,8 @@ func TestRequestToAFrozenControllerEndsWhenAnotherIsActive(t *testing.T) {
 			t.Fatalf("the call returned %s after the failover", took)
 		}
 		begin := time.Now()
-		if _, err := c.CreateTopics(within(t, time.Minute), topicsRequest("u")); err != nil && client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN {
+		if _, err := c.CreateTopics(within(t, time.Minute), topicsRequest("u")); err != nil &&
+			client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN {
 			t.Fatal(err)
 		}
 		if took := time.Since(begin); took > 500*time.Millisecond {
@@ -208,7 +212,8 @@ func TestSlowAnswerOfTheActiveControllerIsWaitedFor(t *testing.T) {
 	bubble(t, rpctest.Options{LogDelay: delay}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)
 		begin := time.Now()
-		if _, err := c.DeleteTopics(within(t, time.Minute), &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: "t"}}}); err != nil {
+		if _, err := c.DeleteTopics(within(t, time.Minute),
+			&controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: "t"}}}); err != nil {
 			t.Fatal(err)
 		}
 		register(t, c, 1)
@@ -221,7 +226,8 @@ func TestSlowAnswerOfTheActiveControllerIsWaitedFor(t *testing.T) {
 func TestRefusalIsTyped(t *testing.T) {
 	bubble(t, rpctest.Options{}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)
-		_, err := c.ReserveProducerIDs(within(t, time.Second), &controllerv1.ReserveProducerIDsRequest{BrokerId: 9, BrokerEpoch: 3})
+		_, err := c.ReserveProducerIDs(within(t, time.Second),
+			&controllerv1.ReserveProducerIDsRequest{BrokerId: 9, BrokerEpoch: 3})
 		if e := asError(t, err); e.Code == controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER || e.Message == "" {
 			t.Fatalf("refused with %v", e)
 		}

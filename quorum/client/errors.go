@@ -88,7 +88,8 @@ func (e *Error) mayRepeat(repeatable bool) bool {
 
 // wrongNode reports whether the retry should go to another node.
 func (e *Error) wrongNode() bool {
-	return e.notDone() && e.Code != controllerv1.ErrorCode_ERROR_CODE_OVERLOADED && e.Code != controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED
+	return e.notDone() && e.Code != controllerv1.ErrorCode_ERROR_CODE_OVERLOADED &&
+		e.Code != controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED
 }
 
 // timedOut returns the error for a request that timed out without any effect. reasons is the result of reasonsText.

@@ -65,7 +65,10 @@ func newFleet(tb testing.TB, node *rpctest.Node, size int, dial func(context.Con
 // start registers all brokers, starts their heartbeats, and waits until all are unfenced.
 func (f *fleet) start() {
 	f.tb.Helper()
-	c, err := client.New(client.Config{Controllers: []string{f.node.Addr}, Dial: func(ctx context.Context, _ string) (net.Conn, error) { return f.dial(ctx) }})
+	c, err := client.New(client.Config{Controllers: []string{f.node.Addr},
+		Dial: func(ctx context.Context, _ string) (net.Conn, error) {
+			return f.dial(ctx)
+		}})
 	if err != nil {
 		f.tb.Fatal(err)
 	}
@@ -95,7 +98,8 @@ func (f *fleet) start() {
 	case <-f.ctx.Done():
 		f.tb.Fatal(context.Cause(f.ctx))
 	case <-time.After(upTimeout):
-		f.tb.Fatalf("%d of %d brokers are unfenced %s after the last one was registered", f.unfenced.Load(), f.size, upTimeout)
+		f.tb.Fatalf("%d of %d brokers are unfenced %s after the last one was registered",
+			f.unfenced.Load(), f.size, upTimeout)
 	}
 }
 

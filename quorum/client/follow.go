@@ -146,8 +146,10 @@ func (f *followState) onStreamEnd(addr string, err error) error {
 	if e.ActiveController != "" {
 		f.client.addAddress(e.ActiveController)
 	}
-	// Both errors make a broker exit permanently. One misconfigured quorum node must not stop all brokers, so every node has to agree.
-	if e.Code != controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND && e.Code != controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID {
+	// Both errors make a broker exit permanently.
+	// One misconfigured quorum node must not stop all brokers, so every node has to agree.
+	if e.Code != controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND &&
+		e.Code != controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID {
 		return nil
 	}
 	f.refused[addr] = e
@@ -163,7 +165,8 @@ func (f *followState) onStreamEnd(addr string, err error) error {
 func (f *followState) follow(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s := &source{followState: f, addr: addr, since: time.Now(), idle: newIdleTimers(ctx, cancel, &seeker{client: f.client, addr: addr})}
+	s := &source{followState: f, addr: addr, since: time.Now(), idle: newIdleTimers(ctx,
+		cancel, &seeker{client: f.client, addr: addr})}
 	defer s.idle.stop()
 	stream, err := f.open(ctx, addr)
 	if err != nil {
@@ -282,7 +285,8 @@ func (c *Client) ReplayPublic(ctx context.Context, addr string, r Replay) error 
 	if err != nil {
 		return err
 	}
-	stream, err := quorumv1.NewHistoryServiceClient(conn).ReplayPublic(ctx, &quorumv1.ReplayPublicRequest{From: r.From, Next: r.Next})
+	stream, err := quorumv1.NewHistoryServiceClient(conn).ReplayPublic(ctx,
+		&quorumv1.ReplayPublicRequest{From: r.From, Next: r.Next})
 	if err != nil {
 		return healthError(addr, err)
 	}

@@ -24,7 +24,8 @@ func encodedImage(t testing.TB) (*fsm.Image, []byte) {
 	batch := &metadatav1.Batch{TimeMs: 1}
 	for i := range 100 {
 		batch.Records = append(batch.Records, &metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
-			ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER, Key: fmt.Sprintf("k%03d", i), Value: proto.String("v"),
+			ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER, Key: fmt.Sprintf("k%03d",
+				i), Value: proto.String("v"),
 		}}})
 	}
 	if img, _, err = fsm.FoldBatches(img, []*metadatav1.Batch{batch}, 1); err != nil {

@@ -119,7 +119,8 @@ func (s *source) handleBeat(ctx context.Context, beat *controllerv1.Beat) error 
 	if !beat.GetBehind() && s.snapshot == nil {
 		s.markHealthy()
 	}
-	if s.snapshot != nil || time.Since(s.since) < reviewEvery && !beat.GetBehind() || time.Since(s.reviewed) < reviewEvery {
+	if s.snapshot != nil || time.Since(s.since) < reviewEvery && !beat.GetBehind() ||
+		time.Since(s.reviewed) < reviewEvery {
 		return nil
 	}
 	s.reviewed = time.Now()

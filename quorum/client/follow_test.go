@@ -70,10 +70,13 @@ func TestFollowMovesToTheActiveControllerAfterAFailover(t *testing.T) {
 		eventually(t, time.Second, "has a snapshot", func() bool { return f.image() != nil })
 		q.Node(0).Kill()
 		q.Lead(1)
-		eventually(t, 2*time.Second, "sees the new claim", func() bool { return f.image().ControllerEpoch() == q.Node(1).Image().ControllerEpoch() })
+		eventually(t, 2*time.Second, "sees the new claim", func() bool {
+			return f.image().ControllerEpoch() == q.Node(1).Image().ControllerEpoch()
+		})
 		reserve(t, c, b, 3)
 		eventually(t, 5*time.Second, "hears the active controller itself", func() bool {
-			return f.lastBeat() != nil && f.lastBeat().GetLeaderContactAgeMs() == 0 && f.image().NextOffset() == q.Node(1).Image().NextOffset()
+			return f.lastBeat() != nil && f.lastBeat().GetLeaderContactAgeMs() == 0 &&
+				f.image().NextOffset() == q.Node(1).Image().NextOffset()
 		})
 		f.wantSame(q.Node(1))
 		if snapshots, _ := f.counts(); snapshots != 1 {
@@ -92,7 +95,9 @@ func TestFollowLeavesASilentSource(t *testing.T) {
 		eventually(t, time.Second, "has a snapshot", func() bool { return f.image() != nil })
 		q.Node(0).Blackhole(true)
 		q.Lead(1)
-		took := eventually(t, 10*time.Second, "follows the other", func() bool { return f.image().ControllerEpoch() == q.Node(1).Image().ControllerEpoch() })
+		took := eventually(t, 10*time.Second, "follows the other", func() bool {
+			return f.image().ControllerEpoch() == q.Node(1).Image().ControllerEpoch()
+		})
 		t.Logf("the silent source was left after %s", took)
 		_ = stop()
 		q.Node(0).Blackhole(false)
@@ -158,7 +163,9 @@ func TestFollowLeavesASourceThatIsCutOffFromTheLeader(t *testing.T) {
 		q.Node(0).Kill()
 		q.Node(2).SetContactAge(0)
 		q.Node(2).Hold(false)
-		eventually(t, 10*time.Second, "follows the one that hears the leader", func() bool { return f.image().NextOffset() == q.Node(2).Image().NextOffset() })
+		eventually(t, 10*time.Second, "follows the one that hears the leader", func() bool {
+			return f.image().NextOffset() == q.Node(2).Image().NextOffset()
+		})
 		_ = stop()
 	})
 }
@@ -201,33 +208,34 @@ func TestForeignLineageIsRefusedByAllNodes(t *testing.T) {
 }
 
 func TestSlowFollowerIsCutAndCatchesUpLater(t *testing.T) {
-	bubble(t, rpctest.Options{Feed: feed.Options{MaxEntries: 64}}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
-		q.Lead(0)
-		b := register(t, c, 1)
-		slow, fast := &follower{t: t}, &follower{t: t}
-		asleep := true
-		slow.slow = func() {
-			if asleep {
-				time.Sleep(time.Minute)
+	bubble(t,
+		rpctest.Options{Feed: feed.Options{MaxEntries: 64}}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
+			q.Lead(0)
+			b := register(t, c, 1)
+			slow, fast := &follower{t: t}, &follower{t: t}
+			asleep := true
+			slow.slow = func() {
+				if asleep {
+					time.Sleep(time.Minute)
+				}
 			}
-		}
-		stopSlow, stopFast := follow(c, slow.config("slow")), follow(c, fast.config("fast"))
-		eventually(t, time.Second, "both have a snapshot", func() bool { return slow.image() != nil && fast.image() != nil })
-		begin := time.Now()
-		reserve(t, c, b, 2000)
-		if took := time.Since(begin); took > time.Second {
-			t.Fatalf("a slow follower held the others up for %s", took)
-		}
-		synctest.Wait()
-		fast.wantSame(q.Node(0))
-		time.Sleep(30 * time.Second)
-		asleep = false
-		eventually(t, 2*time.Minute, "caught up", func() bool { return slow.image().NextOffset() == q.Node(0).Image().NextOffset() })
-		slow.wantSame(q.Node(0))
-		if snapshots, entries := slow.counts(); snapshots < 2 || entries > 1500 {
-			t.Fatalf("the slow follower was not cut off: %d snapshots, %d entries", snapshots, entries)
-		}
-		_ = stopSlow()
-		_ = stopFast()
-	})
+			stopSlow, stopFast := follow(c, slow.config("slow")), follow(c, fast.config("fast"))
+			eventually(t, time.Second, "both have a snapshot", func() bool { return slow.image() != nil && fast.image() != nil })
+			begin := time.Now()
+			reserve(t, c, b, 2000)
+			if took := time.Since(begin); took > time.Second {
+				t.Fatalf("a slow follower held the others up for %s", took)
+			}
+			synctest.Wait()
+			fast.wantSame(q.Node(0))
+			time.Sleep(30 * time.Second)
+			asleep = false
+			eventually(t, 2*time.Minute, "caught up", func() bool { return slow.image().NextOffset() == q.Node(0).Image().NextOffset() })
+			slow.wantSame(q.Node(0))
+			if snapshots, entries := slow.counts(); snapshots < 2 || entries > 1500 {
+				t.Fatalf("the slow follower was not cut off: %d snapshots, %d entries", snapshots, entries)
+			}
+			_ = stopSlow()
+			_ = stopFast()
+		})
 }

@@ -122,7 +122,8 @@ func (c *Client) search(ctx context.Context, s *search) {
 				start(addr)
 			}
 		case <-report.C:
-			c.cfg.Logger.Warn("cannot reach the active controller, trying again", "duration", time.Since(began).Round(time.Second), "reasons", c.reasonsText())
+			c.cfg.Logger.Warn("cannot reach the active controller, trying again",
+				"duration", time.Since(began).Round(time.Second), "reasons", c.reasonsText())
 			report.Reset(reportEvery)
 		case <-ctx.Done():
 		}

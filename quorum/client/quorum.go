@@ -57,12 +57,14 @@ func (c *Client) Announce(ctx context.Context, addr string, req *quorumv1.Announ
 
 // TransferLeadership asks the leader at addr to transfer leadership to nodeID. With -1 the leader chooses the target.
 func (c *Client) TransferLeadership(ctx context.Context, addr string, nodeID int32) (*quorumv1.TransferLeadershipResponse, error) {
-	return callNode(ctx, c, addr, &quorumv1.TransferLeadershipRequest{NodeId: nodeID}, quorumv1.QuorumServiceClient.TransferLeadership)
+	return callNode(ctx, c, addr, &quorumv1.TransferLeadershipRequest{NodeId: nodeID},
+		quorumv1.QuorumServiceClient.TransferLeadership)
 }
 
 // CheckTransfer is the dry run of TransferLeadership.
 func (c *Client) CheckTransfer(ctx context.Context, addr string, nodeID int32) (*quorumv1.CheckTransferResponse, error) {
-	return callNode(ctx, c, addr, &quorumv1.CheckTransferRequest{NodeId: nodeID}, quorumv1.QuorumServiceClient.CheckTransfer)
+	return callNode(ctx, c, addr, &quorumv1.CheckTransferRequest{NodeId: nodeID},
+		quorumv1.QuorumServiceClient.CheckTransfer)
 }
 
 // callNode calls one node without retries. A rejection with an error code is returned as an *Error.
@@ -164,8 +166,8 @@ func progressOf(s *quorumv1.Membership, nodeID int32) (target []byte, waiting st
 	return target, waiting
 }
 
-// LearnControllers adds the addresses of the quorum nodes that are registered in img. A running broker can then find the
-// quorum after all its bootstrap servers were replaced.
+// LearnControllers adds the addresses of the quorum nodes that are registered in img. A running broker can then find
+// the quorum after all its bootstrap servers were replaced.
 func (c *Client) LearnControllers(img *fsm.Image) {
 	for node := range img.Controllers() {
 		if len(node.Listeners) > 0 {

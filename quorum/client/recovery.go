@@ -123,12 +123,14 @@ func (c *Client) reportTo(ctx context.Context, addr string, position *quorumv1.B
 	}
 	if reason := resp.GetRolledBack(); reason != "" {
 		if _, due := c.rollbackLog.Allow("rollback"); due {
-			c.cfg.Logger.Error("the quorum has lost committed metadata", "address", addr, "reason", reason, "fix", "keep this broker running, and run `skiff doctor`")
+			c.cfg.Logger.Error("the quorum has lost committed metadata",
+				"address", addr, "reason", reason, "fix", "keep this broker running, and run `skiff doctor`")
 		}
 	}
 	// The reports must continue during a long upload. Otherwise they expire, and a quorum that was rolled back resumes.
 	if resp.GetUpload() && c.uploading.CompareAndSwap(false, true) {
-		c.cfg.Logger.Info("sending the metadata to a quorum recovery", "address", addr, "metadata_offset", img.AppliedOffset())
+		c.cfg.Logger.Info("sending the metadata to a quorum recovery",
+			"address", addr, "metadata_offset", img.AppliedOffset())
 		go func() {
 			defer c.uploading.Store(false)
 			if err := uploadCopy(c.life, node, position.GetBrokerId(), img); err != nil && c.life.Err() == nil {

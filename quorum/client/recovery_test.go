@@ -17,12 +17,15 @@ var recoveredTopic = fsm.UUID{0x70, 1}
 func restored(t *testing.T) *fsm.Image {
 	t.Helper()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: fsm.UUID{0xc1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{0x11}}.Proto(), NextMetadataOffset: 1,
+		ClusterId: fsm.UUID{0xc1}.String(),
+		Lineage:   fsm.LineageID{Number: 1, UUID: fsm.UUID{0x11}}.Proto(), NextMetadataOffset: 1,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	records := []*metadatav1.Record{{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "t", TopicId: recoveredTopic.Bytes()}}}}
+	records := []*metadatav1.Record{
+		{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "t", TopicId: recoveredTopic.Bytes()}}},
+	}
 	for i := range int32(2) {
 		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
 			TopicId: recoveredTopic.Bytes(), PartitionId: i, Replicas: []int32{1, 2}, Leader: fsm.NoLeader, AwaitingInventory: true,
@@ -40,7 +43,9 @@ func restored(t *testing.T) *fsm.Image {
 }
 
 func held(partition, epoch int32, end int64) *controllerv1.ReplicaInventory {
-	return &controllerv1.ReplicaInventory{TopicId: recoveredTopic.Bytes(), PartitionId: partition, LastLeaderEpoch: epoch, LogEndOffset: end}
+	return &controllerv1.ReplicaInventory{
+		TopicId: recoveredTopic.Bytes(), PartitionId: partition, LastLeaderEpoch: epoch, LogEndOffset: end,
+	}
 }
 
 // unfence sends heartbeats until the broker is unfenced.
@@ -80,11 +85,15 @@ func TestRestoredQuorumElectsFromInventories(t *testing.T) {
 			t.Fatal(err)
 		}
 		list, err := c.ListAwaiting(within(t, time.Minute), &controllerv1.ListAwaitingRequest{})
-		if err != nil || list.GetAwaiting() != 2 || len(list.GetMissingBrokers()) != 1 || list.GetMissingBrokers()[0].GetBrokerId() != 2 || list.GetConfirmed() {
+		if err != nil || list.GetAwaiting() != 2 || len(list.GetMissingBrokers()) != 1 ||
+			list.GetMissingBrokers()[0].GetBrokerId() != 2 || list.GetConfirmed() {
 			t.Fatal(list, err)
 		}
-		create := &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "u", NumPartitions: 1, ReplicationFactor: 1}}}
-		if _, err := c.CreateTopics(within(t, time.Minute), create); client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_UNCONFIRMED {
+		create := &controllerv1.CreateTopicsRequest{
+			Topics: []*controllerv1.CreatableTopic{{Name: "u", NumPartitions: 1, ReplicationFactor: 1}},
+		}
+		if _, err := c.CreateTopics(within(t, time.Minute),
+			create); client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_UNCONFIRMED {
 			t.Fatal(err)
 		}
 		if err := b2.report(t, c, held(0, 5, 11), held(1, 4, 99)); err != nil {
@@ -98,11 +107,13 @@ func TestRestoredQuorumElectsFromInventories(t *testing.T) {
 		}
 		img := q.Leader().Image()
 		for i, want := range []int32{2, 1} {
-			if p, _ := img.Partition(fsm.PartitionID{Topic: recoveredTopic, Partition: int32(i)}); p.Leader != want || p.LeaderEpoch <= 5 {
+			p, _ := img.Partition(fsm.PartitionID{Topic: recoveredTopic, Partition: int32(i)})
+			if p.Leader != want || p.LeaderEpoch <= 5 {
 				t.Errorf("partition %d: %s", i, p)
 			}
 		}
-		if _, err := c.ConfirmLineage(within(t, time.Minute), &controllerv1.ConfirmLineageRequest{Lineage: img.Lineage().ID.Proto()}); err != nil {
+		if _, err := c.ConfirmLineage(within(t, time.Minute),
+			&controllerv1.ConfirmLineageRequest{Lineage: img.Lineage().ID.Proto()}); err != nil {
 			t.Fatal(err)
 		}
 		if resp, err := c.CreateTopics(within(t, time.Minute), create); err != nil || resp.GetTopics()[0].GetError() != nil {
@@ -122,7 +133,8 @@ func TestInventoryGoesInParts(t *testing.T) {
 		for i := range int32(25_000) {
 			r := held(i, 1, int64(i))
 			if i >= 24_990 { // the last part has the topic
-				r = &controllerv1.ReplicaInventory{TopicId: fsm.UUID{0x71}.Bytes(), PartitionId: i - 24_990, LastLeaderEpoch: 1, LogEndOffset: 9,
+				r = &controllerv1.ReplicaInventory{TopicId: fsm.UUID{0x71}.Bytes(),
+					PartitionId: i - 24_990, LastLeaderEpoch: 1, LogEndOffset: 9,
 					Stray: &controllerv1.StrayReplica{TopicName: "gone", NumPartitions: 10, ReplicationFactor: 1, SinceMs: 1}}
 			}
 			replicas = append(replicas, r)
@@ -131,7 +143,8 @@ func TestInventoryGoesInParts(t *testing.T) {
 			t.Fatal(err)
 		}
 		strays, err := c.ListStrays(within(t, time.Minute), &controllerv1.ListStraysRequest{})
-		if err != nil || len(strays.GetTopics()) != 1 || len(strays.GetTopics()[0].GetReplicas()) != 10 || len(strays.GetMissingBrokers()) != 0 {
+		if err != nil || len(strays.GetTopics()) != 1 ||
+			len(strays.GetTopics()[0].GetReplicas()) != 10 || len(strays.GetMissingBrokers()) != 0 {
 			t.Fatal(strays, err)
 		}
 		back, err := c.UndeleteTopic(within(t, time.Minute), &controllerv1.UndeleteTopicRequest{Name: "gone"})
@@ -139,7 +152,8 @@ func TestInventoryGoesInParts(t *testing.T) {
 			t.Fatal(back, err)
 		}
 		q.Lead(1)
-		if strays, err = c.ListStrays(within(t, time.Minute), &controllerv1.ListStraysRequest{}); err != nil || len(strays.GetTopics()) != 0 || len(strays.GetMissingBrokers()) != 1 {
+		strays, err = c.ListStrays(within(t, time.Minute), &controllerv1.ListStraysRequest{})
+		if err != nil || len(strays.GetTopics()) != 0 || len(strays.GetMissingBrokers()) != 1 {
 			t.Fatal(strays, err)
 		}
 		none, err := c.ElectAwaiting(within(t, time.Minute), &controllerv1.ElectAwaitingRequest{Now: true})
@@ -161,7 +175,8 @@ func TestInvalidInventoryIsRejected(t *testing.T) {
 		if err := void.report(t, c); client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_STALE_BROKER_EPOCH {
 			t.Error(err)
 		}
-		if err := c.ReportInventory(within(t, time.Minute), b.id, b.epoch, b.epoch, nil); client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST {
+		if err := c.ReportInventory(within(t, time.Minute), b.id, b.epoch, b.epoch,
+			nil); client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST {
 			t.Error(err)
 		}
 		if err := b.report(t, c, held(0, -2, 0)); client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST {

@@ -31,19 +31,21 @@ func stream(last error, parts ...*quorumv1.SaveSnapshotResponse) func() (*quorum
 
 func TestSavedSnapshotIsWholeOrAnError(t *testing.T) {
 	var w bytes.Buffer
-	if err := receivePieces("a:1", stream(io.EOF, dataPart("abc"), dataPart("de"), endPart(5)), &w); err != nil || w.String() != "abcde" {
+	if err := receivePieces("a:1", stream(io.EOF, dataPart("abc"), dataPart("de"), endPart(5)), &w); err != nil ||
+		w.String() != "abcde" {
 		t.Errorf("a whole stream: %q, %v", w.String(), err)
 	}
 	lost := errors.New("connection lost")
 	for what, next := range map[string]func() (*quorumv1.SaveSnapshotResponse, error){
-		"cut at once":              stream(lost),
-		"cut between pieces":       stream(lost, dataPart("abc")),
-		"ended between pieces":     stream(io.EOF, dataPart("abc")),
-		"a piece is missing":       stream(io.EOF, dataPart("abc"), endPart(5)),
-		"a piece too many":         stream(io.EOF, dataPart("abc"), dataPart("de"), endPart(3)),
-		"a piece without data":     stream(io.EOF, dataPart(""), endPart(0)),
-		"a part of no kind":        stream(io.EOF, &quorumv1.SaveSnapshotResponse{}),
-		"begun twice":              stream(io.EOF, &quorumv1.SaveSnapshotResponse{Kind: &quorumv1.SaveSnapshotResponse_Begin{Begin: &SavedSnapshot{}}}),
+		"cut at once":          stream(lost),
+		"cut between pieces":   stream(lost, dataPart("abc")),
+		"ended between pieces": stream(io.EOF, dataPart("abc")),
+		"a piece is missing":   stream(io.EOF, dataPart("abc"), endPart(5)),
+		"a piece too many":     stream(io.EOF, dataPart("abc"), dataPart("de"), endPart(3)),
+		"a piece without data": stream(io.EOF, dataPart(""), endPart(0)),
+		"a part of no kind":    stream(io.EOF, &quorumv1.SaveSnapshotResponse{}),
+		"begun twice": stream(io.EOF,
+			&quorumv1.SaveSnapshotResponse{Kind: &quorumv1.SaveSnapshotResponse_Begin{Begin: &SavedSnapshot{}}}),
 		"what is written is full":  nil,
 		"ended before any of them": stream(io.EOF),
 	} {

@@ -72,7 +72,9 @@ func processTime(b *testing.B) time.Duration {
 
 // decideUntil creates and deletes a topic in a loop and counts the requests.
 func decideUntil(ctx context.Context, loop *active.Loop, topic string, done *atomic.Int64) error {
-	create := &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: topic, NumPartitions: 100, ReplicationFactor: 3}}}
+	create := &controllerv1.CreateTopicsRequest{
+		Topics: []*controllerv1.CreatableTopic{{Name: topic, NumPartitions: 100, ReplicationFactor: 3}},
+	}
 	remove := &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: topic}}}
 	for {
 		created, _, err := active.Do(ctx, loop, controller.CreateTopics, create, nil, fsm.UUID{})
@@ -153,7 +155,9 @@ func TestHeartbeatsAreStampedWhileADecisionLasts(t *testing.T) {
 }
 
 // longestStamp measures one broker during one decision.
-func longestStamp(t *testing.T, opts rpctest.Options, decide func(*fsm.Image, *controller.Env, struct{}) controller.Decision[struct{}]) (longest time.Duration) {
+func longestStamp(
+	t *testing.T, opts rpctest.Options, decide func(*fsm.Image, *controller.Env, struct{}) controller.Decision[struct{}],
+) (longest time.Duration) {
 	t.Helper()
 	q := rpctest.New(t, opts)
 	defer q.Close()

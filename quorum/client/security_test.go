@@ -41,14 +41,17 @@ func TestTokenHMACIsNotInTheMetadata(t *testing.T) {
 		if err != nil || !proto.Equal(again, made) {
 			t.Errorf("a repetition is answered %v %v, want %v", again, err, made)
 		}
-		stolen, err := c.CreateDelegationToken(ctx, &controllerv1.CreateDelegationTokenRequest{Context: asking(1, "User:eve"), Renewers: []string{"User:bob"}})
+		stolen, err := c.CreateDelegationToken(ctx,
+			&controllerv1.CreateDelegationTokenRequest{Context: asking(1, "User:eve"), Renewers: []string{"User:bob"}})
 		if client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_OWNER_MISMATCH {
 			t.Errorf("another user with the request id of ann got %v, %v", stolen, err)
 		}
-		if _, err := c.RenewDelegationToken(ctx, &controllerv1.RenewDelegationTokenRequest{Context: asking(2, "User:bob"), Hmac: want}); err != nil {
+		if _, err := c.RenewDelegationToken(ctx,
+			&controllerv1.RenewDelegationTokenRequest{Context: asking(2, "User:bob"), Hmac: want}); err != nil {
 			t.Error(err)
 		}
-		if _, err := c.RenewDelegationToken(ctx, &controllerv1.RenewDelegationTokenRequest{Context: asking(3, "User:eve"), Hmac: want}); client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_OWNER_MISMATCH {
+		if _, err := c.RenewDelegationToken(ctx, &controllerv1.RenewDelegationTokenRequest{Context: asking(3,
+			"User:eve"), Hmac: want}); client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_OWNER_MISMATCH {
 			t.Error(err)
 		}
 		listed, err := c.ListDelegationTokens(ctx, &controllerv1.ListDelegationTokensRequest{})
@@ -62,7 +65,10 @@ func TestTokenHMACIsNotInTheMetadata(t *testing.T) {
 		if bytes.Contains(snapshot.Bytes(), want) {
 			t.Error("the HMAC is in the metadata")
 		}
-		if _, err := c.ExpireDelegationToken(ctx, &controllerv1.ExpireDelegationTokenRequest{Context: asking(4, "User:ann"), Hmac: want, ExpiryPeriodMs: -1}); err != nil {
+		if _, err := c.ExpireDelegationToken(ctx,
+			&controllerv1.ExpireDelegationTokenRequest{
+				Context: asking(4, "User:ann"), Hmac: want, ExpiryPeriodMs: -1,
+			}); err != nil {
 			t.Error(err)
 		}
 		if q.Leader().Image().NumTokens() != 0 {
@@ -77,7 +83,8 @@ func TestExpiredTokensAreForgotten(t *testing.T) {
 	defaults.Tokens = controller.TokenDefaults{SecretKey: "secret", MaxLifetime: time.Minute}
 	bubble(t, rpctest.Options{Defaults: &defaults}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)
-		if _, err := c.CreateDelegationToken(within(t, time.Minute), &controllerv1.CreateDelegationTokenRequest{Context: asking(1, "User:ann")}); err != nil {
+		if _, err := c.CreateDelegationToken(within(t, time.Minute),
+			&controllerv1.CreateDelegationTokenRequest{Context: asking(1, "User:ann")}); err != nil {
 			t.Fatal(err)
 		}
 		q.Lead(1)
@@ -100,18 +107,22 @@ func TestQuotaIsChargedOnce(t *testing.T) {
 		b := register(t, c, 1)
 		b.unfence(t, c)
 		rate := 1.0
-		if _, err := c.AlterClientQuotas(ctx, &controllerv1.AlterClientQuotasRequest{Context: asking(1, "User:op"), Entries: []*controllerv1.AlterQuotas{{
-			Entity: []*metadatav1.QuotaEntity{{Type: "client-id", Name: proto.String("app")}}, Changes: []*controllerv1.QuotaChange{{Key: "controller_mutation_rate", Value: &rate}},
-		}}}); err != nil {
+		if _, err := c.AlterClientQuotas(ctx, &controllerv1.AlterClientQuotasRequest{Context: asking(1, "User:op"),
+			Entries: []*controllerv1.AlterQuotas{{
+				Entity: []*metadatav1.QuotaEntity{
+					{Type: "client-id", Name: proto.String("app")},
+				}, Changes: []*controllerv1.QuotaChange{{Key: "controller_mutation_rate", Value: &rate}},
+			}}}); err != nil {
 			t.Fatal(err)
 		}
 		create := func(id byte, name string, partitions int32) *controllerv1.CreateTopicResult {
 			t.Helper()
 			who := asking(id, "User:ann")
 			who.ClientId = "app"
-			resp, err := c.CreateTopics(ctx, &controllerv1.CreateTopicsRequest{Context: who, Topics: []*controllerv1.CreatableTopic{
-				{Name: name, NumPartitions: partitions, ReplicationFactor: 1},
-			}})
+			resp, err := c.CreateTopics(ctx, &controllerv1.CreateTopicsRequest{Context: who,
+				Topics: []*controllerv1.CreatableTopic{
+					{Name: name, NumPartitions: partitions, ReplicationFactor: 1},
+				}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -83,7 +83,8 @@ func DialFailureOf(err error) quorumv1.DialFailure {
 		return quorumv1.DialFailure_DIAL_FAILURE_TLS_UNSUPPORTED
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return quorumv1.DialFailure_DIAL_FAILURE_REFUSED
-	case strings.Contains(err.Error(), "GoAwayFrame"): // gRPC reads this frame after the dial, and has no type for the error
+	// gRPC reads this frame after the dial, and has no type for the error
+	case strings.Contains(err.Error(), "GoAwayFrame"):
 		return quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED
 	}
 	return quorumv1.DialFailure_DIAL_FAILURE_UNSPECIFIED
@@ -92,13 +93,15 @@ func DialFailureOf(err error) quorumv1.DialFailure {
 // RefusesCertificate reports whether the peer does not accept the dialer's certificate.
 func RefusesCertificate(failure quorumv1.DialFailure) bool {
 	return slices.Contains([]quorumv1.DialFailure{
-		quorumv1.DialFailure_DIAL_FAILURE_CLIENT_CERTIFICATE, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_EXPIRED, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_UNKNOWN_CA,
+		quorumv1.DialFailure_DIAL_FAILURE_CLIENT_CERTIFICATE,
+		quorumv1.DialFailure_DIAL_FAILURE_CLIENT_EXPIRED, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_UNKNOWN_CA,
 	}, failure)
 }
 
 // DenialOf returns the error of a call to one node as a denial, or nil. That includes a refused or missing certificate.
 func DenialOf(err error) *Error {
-	if failure := DialFailureOf(err); RefusesCertificate(failure) || failure == quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED {
+	failure := DialFailureOf(err)
+	if RefusesCertificate(failure) || failure == quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED {
 		return &Error{Code: controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED, Message: "the quorum refuses this client: " + Reason(err), Dial: failure}
 	}
 	if IsDenial(err) {
@@ -120,7 +123,8 @@ func verificationFailure(err error) quorumv1.DialFailure {
 	return quorumv1.DialFailure_DIAL_FAILURE_SERVER_CERTIFICATE
 }
 
-// hasAlert reports whether the peer has sent the alert. Package tls uses an unexported type with the same text for that.
+// hasAlert reports whether the peer has sent the alert.
+// Package tls uses an unexported type with the same text for that.
 func hasAlert(err error, alert tls.AlertError) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && tlsfiles.IsAlert(op) && op.Err.Error() == alert.Error()
@@ -201,7 +205,8 @@ func Reason(err error) string {
 	switch {
 	case DialFailureOf(err) == quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED:
 		return "the quorum port requires TLS; set controller.tls=required on a node, or pass --command-config to skiff"
-	case strings.Contains(text, "server preface") && strings.Contains(text, net.ErrClosed.Error()): // gRPC's connect timeout
+	// gRPC's connect timeout
+	case strings.Contains(text, "server preface") && strings.Contains(text, net.ErrClosed.Error()):
 		return "the port is open, but the process does not respond; is it paused or overloaded?"
 	case strings.Contains(text, "server preface"):
 		return "this is not a quorum node; is it the address of a broker?"

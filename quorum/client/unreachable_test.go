@@ -80,7 +80,8 @@ func TestAnUnreachableQuorumIsLogged(t *testing.T) {
 // The errors are gRPC's, for a quorum node after SIGSTOP and for a broker.
 func TestAPausedNodeIsNotTakenForABroker(t *testing.T) {
 	for cause, want := range map[string]string{"read tcp a:1->b:2: use of closed network connection": "paused", "EOF": "broker"} {
-		if got := client.Reason(errors.New(`connection error: desc = "error reading server preface: ` + cause + `"`)); !strings.Contains(got, want) {
+		got := client.Reason(errors.New(`connection error: desc = "error reading server preface: ` + cause + `"`))
+		if !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", cause, got, want)
 		}
 	}

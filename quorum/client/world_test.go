@@ -118,7 +118,8 @@ func (f *follower) entry(e *controllerv1.EntryApplied) error {
 	if err != nil {
 		return err
 	}
-	res := fsm.Follow(f.img, fsm.Entry{Envelope: env, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()})
+	res := fsm.Follow(f.img,
+		fsm.Entry{Envelope: env, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()})
 	if res.Outcome != fsm.Applied || res.Alarm != nil {
 		f.t.Errorf("entry at %d: %s %v %v %v", e.GetFirstMetadataOffset(), res.Outcome, res.Mismatch, res.Err, res.Alarm)
 		return errors.New("does not fold")
@@ -174,7 +175,8 @@ func follow(c *client.Client, cfg client.FollowConfig) (stop func() error) {
 func reserve(t *testing.T, c *client.Client, b broker, count int) {
 	t.Helper()
 	for range count {
-		if _, err := c.ReserveProducerIDs(within(t, 10*time.Second), &controllerv1.ReserveProducerIDsRequest{BrokerId: b.id, BrokerEpoch: b.epoch}); err != nil {
+		if _, err := c.ReserveProducerIDs(within(t, 10*time.Second),
+			&controllerv1.ReserveProducerIDsRequest{BrokerId: b.id, BrokerEpoch: b.epoch}); err != nil {
 			t.Fatal(err)
 		}
 	}

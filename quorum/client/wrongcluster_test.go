@@ -55,7 +55,8 @@ func TestOneNodeOfAnotherClusterIsSkipped(t *testing.T) {
 	withForeignNode(t, func(t *testing.T, q *rpctest.Quorum, c *client.Client, _ func()) {
 		q.Lead(1)
 		f := &follower{t: t}
-		if err := c.Follow(within(t, time.Second), f.config("broker 1")); !errors.Is(err, context.DeadlineExceeded) || f.image() == nil {
+		if err := c.Follow(within(t, time.Second), f.config("broker 1")); !errors.Is(err, context.DeadlineExceeded) ||
+			f.image() == nil {
 			t.Errorf("Follow: %v", err)
 		}
 		c.Claimed(q.Node(0).Addr)

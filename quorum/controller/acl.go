@@ -45,12 +45,14 @@ func CreateAcls(img *fsm.Image, env *Env, req *controllerv1.CreateAclsRequest) D
 		}
 		there[a] = true
 		a.ID = env.newID(func(id fsm.UUID) bool { _, taken := img.ACL(id); return taken })
-		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_AccessControlEntry{AccessControlEntry: a.Record()}})
+		records = append(records,
+			&metadatav1.Record{Kind: &metadatav1.Record_AccessControlEntry{AccessControlEntry: a.Record()}})
 	}
 	if refused := refuseFull("access control entries", img.NumACLs()+len(records), fsm.MaxACLs); refused != nil {
 		return Decision[*controllerv1.CreateAclsResponse]{Refused: refused}
 	}
-	batches, refused := env.oneBatch(img, reason("acls_created", "%d access control entries were added", len(records)), records)
+	batches, refused := env.oneBatch(img,
+		reason("acls_created", "%d access control entries were added", len(records)), records)
 	if refused != nil {
 		return Decision[*controllerv1.CreateAclsResponse]{Refused: refused}
 	}
@@ -72,7 +74,8 @@ func checkACL(entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Erro
 	case a.Permission != aclDeny && a.Permission != aclAllow:
 		return a, itemError(invalidACL, "permission %d is neither deny nor allow", a.Permission)
 	case a.ResourceName == "" || len(a.ResourceName) > fsm.MaxNameBytes:
-		return a, itemError(invalidACL, "the resource name has %d bytes; expected 1 to %d", len(a.ResourceName), fsm.MaxNameBytes)
+		return a, itemError(invalidACL, "the resource name has %d bytes; expected 1 to %d",
+			len(a.ResourceName), fsm.MaxNameBytes)
 	case a.ResourceType == aclCluster && a.ResourceName != clusterResource:
 		return a, itemError(invalidACL, "the cluster resource must be named %s, not %.60q", clusterResource, a.ResourceName)
 	}
@@ -80,14 +83,16 @@ func checkACL(entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Erro
 		return a, err
 	}
 	if _, ok := authorizer.ParseHost(a.Host); !ok {
-		return a, itemError(invalidACL, "invalid host %.60q; expected an IP address, a range such as 10.0.0.0/8, or *", a.Host)
+		return a, itemError(invalidACL, "invalid host %.60q; expected an IP address, a range such as 10.0.0.0/8, or *",
+			a.Host)
 	}
 	return a, nil
 }
 
 // checkPrincipalText requires Kafka's type:name form, for example User:alice.
 func checkPrincipalText(principal string) *controllerv1.Error {
-	if kind, name, ok := strings.Cut(principal, ":"); !ok || kind == "" || name == "" || len(principal) > fsm.MaxNameBytes {
+	kind, name, ok := strings.Cut(principal, ":")
+	if !ok || kind == "" || name == "" || len(principal) > fsm.MaxNameBytes {
 		return itemError(invalidACL, "invalid principal %.60q; expected type:name, for example User:alice", principal)
 	}
 	return nil
@@ -133,7 +138,8 @@ func DeleteAcls(img *fsm.Image, env *Env, req *controllerv1.DeleteAclsRequest) D
 			}})
 		}
 	}
-	batches, refused := env.oneBatch(img, reason("acls_removed", "%d access control entries were removed", len(records)), records)
+	batches, refused := env.oneBatch(img,
+		reason("acls_removed", "%d access control entries were removed", len(records)), records)
 	if refused != nil {
 		return Decision[*controllerv1.DeleteAclsResponse]{Refused: refused}
 	}
@@ -174,7 +180,8 @@ func refuseFull(what string, n, limit int) *Refusal {
 	if n <= limit {
 		return nil
 	}
-	return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "the cluster would have %d %s, but the limit is %d; nothing was changed", n, what, limit)
+	return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
+		"the cluster would have %d %s, but the limit is %d; nothing was changed", n, what, limit)
 }
 
 // newID returns an unused random UUID (version 4). Like Kafka's Uuid.randomUuid, it skips ids that start with a dash,

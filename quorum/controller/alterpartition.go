@@ -60,7 +60,8 @@ func alterReason(img *fsm.Image, leader int32, records []*metadatav1.Record) *me
 	if rec.Isr == nil {
 		return reason("isr_altered", "broker %d has recovered %s-%d", leader, name, rec.GetPartitionId())
 	}
-	return reason("isr_altered", "broker %d proposed the ISR %v of %s-%d", leader, rec.GetIsr().GetIds(), name, rec.GetPartitionId())
+	return reason("isr_altered", "broker %d proposed the ISR %v of %s-%d",
+		leader, rec.GetIsr().GetIds(), name, rec.GetPartitionId())
 }
 
 // view overlays an image with the partition changes made so far in one request. If a request names a partition twice,
@@ -166,7 +167,8 @@ func checkProposal(img *fsm.Image, was fsm.Partition, sender int32, item *contro
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
 			"the ISR %v has %d members, but a recovering partition must have exactly one", isr, len(isr))
 	case item.GetRecovering() && !was.Recovering:
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "a recovered partition cannot be set to recovering")
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			"a recovered partition cannot be set to recovering")
 	}
 	return checkEligible(img, &was, item.GetNewIsr())
 }
@@ -179,7 +181,8 @@ func checkISR(was fsm.Partition, leader int32, isr []int32) *controllerv1.Error 
 		}
 	}
 	if !slices.Contains(isr, leader) {
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the ISR %v does not contain the leader %d", isr, leader)
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the ISR %v does not contain the leader %d",
+			isr, leader)
 	}
 	return nil
 }
@@ -200,7 +203,8 @@ func checkEligible(img *fsm.Image, was *fsm.Partition, members []*controllerv1.I
 		case b.Fenced:
 			return itemError(ineligible, "broker %d is fenced", b.ID)
 		case m.GetBrokerEpoch() != -1 && m.GetBrokerEpoch() != b.Epoch:
-			return itemError(ineligible, "broker %d has broker epoch %d, but the leader sent %d", b.ID, b.Epoch, m.GetBrokerEpoch())
+			return itemError(ineligible, "broker %d has broker epoch %d, but the leader sent %d",
+				b.ID, b.Epoch, m.GetBrokerEpoch())
 		case !b.Online(was.DirectoryOf(b.ID)):
 			return itemError(ineligible, "directory %s of broker %d is offline", was.DirectoryOf(b.ID), b.ID)
 		}

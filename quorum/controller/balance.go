@@ -59,8 +59,8 @@ type stance struct {
 	removing, dead    int
 }
 
-// CheckBalance is the balancer's periodic task. Its reply is the input of a plan, or nil if none is due. The caller does
-// not repeat it until it has passed that plan to [BalancePlan.StartMoves].
+// CheckBalance is the balancer's periodic task. Its reply is the input of a plan, or nil if none is due. The caller
+// does not repeat it until it has passed that plan to [BalancePlan.StartMoves].
 func CheckBalance(img *fsm.Image, env *Env) Decision[*BalanceInput] {
 	s := env.survey(img)
 	var d Decision[*BalanceInput]
@@ -90,7 +90,8 @@ func CheckBalance(img *fsm.Image, env *Env) Decision[*BalanceInput] {
 
 func (b *Balancer) planDue(s *survey, basis planBasis) bool {
 	partitions, age := time.Duration(s.img.NumPartitions()), s.now.Sub(b.plannedAt)
-	busy := b.latest != nil && (b.latest.running > 0 || b.latest.plan.GetNumMoves() > 0 && s.automatic() || len(s.removing) > 0)
+	busy := b.latest != nil &&
+		(b.latest.running > 0 || b.latest.plan.GetNumMoves() > 0 && s.automatic() || len(s.removing) > 0)
 	switch {
 	case age < max(busyPauseMin, partitions*busyPausePerPartition):
 		return false
@@ -125,7 +126,8 @@ func (e *Env) markDead(s *survey) (batches []*metadatav1.Batch) {
 	for _, id := range s.dead {
 		if s.Mode == topicconfig.BalanceAuto && !s.markedDead(id) {
 			write(e.mark(fsm.MarkKey{Kind: fsm.MarkDead, Broker: id}),
-				reason("broker_dead", "broker %d has been down for %s (%s)", id, rounded(s.unchangedFor(id)), topicconfig.BalanceDeadBrokerMs))
+				reason("broker_dead", "broker %d has been down for %s (%s)",
+					id, rounded(s.unchangedFor(id)), topicconfig.BalanceDeadBrokerMs))
 		}
 	}
 	return batches
@@ -168,7 +170,8 @@ func (b *Balancer) Summary(now time.Time) BalanceSummary {
 // stalled returns a problem if a broker should be emptied and nothing has happened for long. It catches the causes that
 // the planner cannot see, such as a new replica that never fetches.
 func (b *Balancer) stalled(now time.Time) []string {
-	if b.latest == nil || b.latest.progress.replicas == 0 || len(b.latest.problems) > 0 || now.Sub(b.progressAt) < stallAfter {
+	if b.latest == nil || b.latest.progress.replicas == 0 ||
+		len(b.latest.problems) > 0 || now.Sub(b.progressAt) < stallAfter {
 		return nil
 	}
 	return []string{fmt.Sprintf("%s must leave a dead or removed broker, but nothing was copied for %s; see `skiff reassign list`",

@@ -23,7 +23,9 @@ func BenchmarkBalancerRound(b *testing.B) {
 	}
 	w.cmdCluster(first)
 	for n := range 100 {
-		d := CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: fmt.Sprint("t", n), NumPartitions: 1000, ReplicationFactor: 3}}})
+		d := CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{
+			Topics: []*controllerv1.CreatableTopic{{Name: fmt.Sprint("t", n), NumPartitions: 1000, ReplicationFactor: 3}},
+		})
 		img, _, err := fsm.FoldBatches(w.img, d.Batches, w.img.ControllerEpoch())
 		if err != nil {
 			b.Fatal(err)

@@ -162,7 +162,8 @@ func (p *BalancePlan) reviewPartition(id fsm.PartitionID, part *fsm.Partition, u
 	why := ""
 	for _, broker := range without(part.Replicas, part.ISR...) {
 		if !slices.Contains(part.Adding, broker) {
-			if p.brokers[broker].active && !p.img.Removing(broker) && p.unchangedFor(broker) < p.DeadAfter && p.whyCannotCopy(broker, part, 0) == "" {
+			if p.brokers[broker].active && !p.img.Removing(broker) &&
+				p.unchangedFor(broker) < p.DeadAfter && p.whyCannotCopy(broker, part, 0) == "" {
 				p.laggard = broker
 			}
 			continue
@@ -178,7 +179,8 @@ func (p *BalancePlan) reviewPartition(id fsm.PartitionID, part *fsm.Partition, u
 		}
 	}
 	mark, marked := p.img.Mark(movedKey(id))
-	if why != "" && (containsAny(part.Replicas, p.removing) || p.Mode == topicconfig.BalanceAuto && marked && !mark.ByOperator) {
+	if why != "" &&
+		(containsAny(part.Replicas, p.removing) || p.Mode == topicconfig.BalanceAuto && marked && !mark.ByOperator) {
 		p.hopeless = append(p.hopeless, hopelessMove{id, why})
 	}
 }
@@ -213,8 +215,10 @@ func (p *BalancePlan) outcome(moves []planner.Move) *balanceOutcome {
 	o := &balanceOutcome{at: p.now, plan: p.describe(moves), running: p.running}
 	auto := p.Mode == topicconfig.BalanceAuto
 	for _, problem := range p.proposal.Problems {
-		dead := slices.Contains(p.dead, problem.Broker) && problem.Code != planner.ProblemRacks // a copy in the same rack beats none
-		if full := problem.Code == planner.ProblemDiskFull; slices.Contains(p.removing, problem.Broker) && !full || auto && (dead || full && p.fillsItsDisk(problem.Broker)) {
+		// A copy in the same rack beats none.
+		dead := slices.Contains(p.dead, problem.Broker) && problem.Code != planner.ProblemRacks
+		full := problem.Code == planner.ProblemDiskFull
+		if slices.Contains(p.removing, problem.Broker) && !full || auto && (dead || full && p.fillsItsDisk(problem.Broker)) {
 			o.problems = append(o.problems, problemText(problem))
 		}
 	}
@@ -227,8 +231,8 @@ func (p *BalancePlan) outcome(moves []planner.Move) *balanceOutcome {
 	return o
 }
 
-// fillsItsDisk reports whether a broker's replicas take at least 1 % of its disks. Otherwise other files fill them, as on
-// a laptop, and no move could help.
+// fillsItsDisk reports whether a broker's replicas take at least 1 % of its disks. Otherwise other files fill them, as
+// on a laptop, and no move could help.
 func (p *BalancePlan) fillsItsDisk(broker int32) bool {
 	return slices.ContainsFunc(p.proposal.Brokers, func(b planner.BrokerPlan) bool { return b.ID == broker && b.Before.Bytes*100 >= b.Capacity })
 }

@@ -48,7 +48,8 @@ func (p *BalancePlan) StartMoves(img *fsm.Image, env *Env) Decision[int] {
 		st.giveUpHopeless()
 		all := s.automatic() && p.automatic() && p.laggard < 0 && slices.Equal(s.dead, p.dead)
 		// Preferred leaders change last, because every copy can change the best choice.
-		copying := p.running > 0 || slices.ContainsFunc(waiting, func(m planner.Move) bool { return m.Code != planner.MoveLeaders })
+		copying := p.running > 0 ||
+			slices.ContainsFunc(waiting, func(m planner.Move) bool { return m.Code != planner.MoveLeaders })
 		waiting = st.startSome(func(m planner.Move) bool {
 			return all && (m.Code != planner.MoveLeaders || !copying) || containsAny(m.From, s.removing)
 		})
@@ -86,7 +87,8 @@ func (p *BalancePlan) ApplyBalance(img *fsm.Image, env *Env, _ *controllerv1.App
 		return Decision[*controllerv1.ApplyBalanceResponse]{Refused: refused}
 	}
 	if s := env.survey(img); s.outage != "" {
-		return refuse[*controllerv1.ApplyBalanceResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "no move was started, because %s", s.outage)
+		return refuse[*controllerv1.ApplyBalanceResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
+			"no move was started, because %s", s.outage)
 	}
 	st := p.starter(img, env)
 	for _, m := range p.proposal.Moves {
@@ -95,7 +97,8 @@ func (p *BalancePlan) ApplyBalance(img *fsm.Image, env *Env, _ *controllerv1.App
 		}
 	}
 	if len(st.started) == 0 && st.refusal != "" {
-		return refuse[*controllerv1.ApplyBalanceResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "%s", st.refusal)
+		return refuse[*controllerv1.ApplyBalanceResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "%s",
+			st.refusal)
 	}
 	return Decision[*controllerv1.ApplyBalanceResponse]{Batches: st.batches, Reply: &controllerv1.ApplyBalanceResponse{
 		Started: p.describe(st.started), Remaining: int32(len(p.proposal.Moves) - len(st.started)),
@@ -183,7 +186,8 @@ func (st *starter) marksOf(m planner.Move) []*metadatav1.Record {
 	records := []*metadatav1.Record{env.mark(movedKey(m.ID)).Record()}
 	for _, id := range without(m.From, slices.Concat(m.To, st.plan.removing, st.plan.dead)...) {
 		if img.NumMarks()+st.marked+len(records) < maxVacatedMarks {
-			records = append(records, env.mark(fsm.MarkKey{Kind: fsm.MarkVacated, Broker: id, ID: m.ID.Topic, Partition: m.Partition}).Record())
+			records = append(records,
+				env.mark(fsm.MarkKey{Kind: fsm.MarkVacated, Broker: id, ID: m.ID.Topic, Partition: m.Partition}).Record())
 		}
 	}
 	st.marked += len(records)
@@ -207,7 +211,8 @@ func (st *starter) giveUpHopeless() {
 		if _, ok := img.Mark(movedKey(h.id)); ok {
 			records = append(records, fsm.Mark{MarkKey: movedKey(h.id)}.Record())
 		}
-		st.batches = append(st.batches, st.moves.env.batches(img, reason(BalanceReasonPrefix+"cancelled", "the move cannot finish: %s", h.why), records)...)
+		st.batches = append(st.batches,
+			st.moves.env.batches(img, reason(BalanceReasonPrefix+"cancelled", "the move cannot finish: %s", h.why), records)...)
 	}
 }
 

@@ -73,7 +73,9 @@ func BenchmarkSteadyHeartbeat(b *testing.B) {
 
 func BenchmarkCreateTopic(b *testing.B) {
 	w := benchCluster(b, 10_000)
-	req := &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "new", NumPartitions: 10, ReplicationFactor: 3}}}
+	req := &controllerv1.CreateTopicsRequest{
+		Topics: []*controllerv1.CreatableTopic{{Name: "new", NumPartitions: 10, ReplicationFactor: 3}},
+	}
 	b.ReportAllocs()
 	for b.Loop() {
 		CreateTopics(w.img, w.env, req)
@@ -89,7 +91,8 @@ func BenchmarkAlterHundredPartitions(b *testing.B) {
 			break
 		}
 		req.Partitions = append(req.Partitions, &controllerv1.AlterPartition{
-			TopicId: id.Topic.Bytes(), PartitionId: id.Partition, NewIsr: []*controllerv1.ISRMember{{BrokerId: 1, BrokerEpoch: -1}},
+			TopicId: id.Topic.Bytes(), PartitionId: id.Partition,
+			NewIsr: []*controllerv1.ISRMember{{BrokerId: 1, BrokerEpoch: -1}},
 		})
 	}
 	b.ReportAllocs()

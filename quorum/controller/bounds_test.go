@@ -44,7 +44,8 @@ func TestARegistrationHasABound(t *testing.T) {
 		t.Errorf("one long name is refused: %v", d.Refused)
 	}
 	for _, name := range []string{"A", "B", "C"} {
-		req.Listeners = append(req.Listeners, &metadatav1.Listener{Name: name, Host: req.GetListeners()[0].GetHost(), Port: 1})
+		req.Listeners = append(req.Listeners,
+			&metadatav1.Listener{Name: name, Host: req.GetListeners()[0].GetHost(), Port: 1})
 	}
 	d := RegisterBroker(w.img, w.env, req)
 	if d.Refused == nil || d.Refused.Code != controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION {
@@ -66,7 +67,8 @@ func TestBatchesStayInTheirBounds(t *testing.T) {
 		w.env.Limits = limits
 		next := int32(0)
 		for _, b := range w.env.batches(w.img, why, records) {
-			if len(b.GetRecords()) == 0 || len(b.GetRecords()) > limits.MaxRecordsPerBatch || proto.Size(b) > limits.MaxBatchBytes {
+			if len(b.GetRecords()) == 0 || len(b.GetRecords()) > limits.MaxRecordsPerBatch ||
+				proto.Size(b) > limits.MaxBatchBytes {
 				t.Fatalf("a batch of %d records and %d bytes under %+v", len(b.GetRecords()), proto.Size(b), limits)
 			}
 			for _, r := range b.GetRecords() {
@@ -85,13 +87,15 @@ func TestBatchesStayInTheirBounds(t *testing.T) {
 func TestSizeEstimateIsAnUpperBound(t *testing.T) {
 	for members := range 20 {
 		c := &metadatav1.PartitionChange{
-			TopicId: fsm.UUID{1}.Bytes(), PartitionId: math.MaxInt32, Leader: proto.Int32(noLeader), Recovering: proto.Bool(true), AwaitingInventory: proto.Bool(true),
+			TopicId: fsm.UUID{1}.Bytes(), PartitionId: math.MaxInt32, Leader: proto.Int32(noLeader),
+			Recovering: proto.Bool(true), AwaitingInventory: proto.Bool(true),
 		}
 		if members > 0 {
 			c.Isr = &metadatav1.BrokerIDs{Ids: slices.Repeat([]int32{math.MaxInt32}, members)}
 		}
 		r := changeRecord(c)
-		if is, estimate := proto.Size(&metadatav1.Batch{Records: []*metadatav1.Record{r}}), maxEncodedSize(r); is > estimate || estimate > 2*is {
+		is, estimate := proto.Size(&metadatav1.Batch{Records: []*metadatav1.Record{r}}), maxEncodedSize(r)
+		if is > estimate || estimate > 2*is {
 			t.Errorf("with an ISR of %d: %d bytes, and %d are kept for it", members, is, estimate)
 		}
 	}
@@ -188,7 +192,8 @@ func TestTheControllersOwnDutiesHaveACause(t *testing.T) {
 	w.env.Cause = nil
 	w.env.Now = w.env.Now.Add(time.Hour)
 	for _, b := range ExpireSessions(w.img, w.env).Batches {
-		if b.GetCause().GetPrincipal() != "controller" || len(b.GetRequestId()) != 16 || b.GetTimeMs() != w.env.Now.UnixMilli() {
+		if b.GetCause().GetPrincipal() != "controller" ||
+			len(b.GetRequestId()) != 16 || b.GetTimeMs() != w.env.Now.UnixMilli() {
 			t.Errorf("batch %v", b)
 		}
 	}
@@ -225,7 +230,8 @@ func TestRejoinRespectsMaxReplicas(t *testing.T) {
 		p.Replicas = append(p.Replicas, id)
 	}
 	rec := w.env.rejoin(w.img, fsm.PartitionID{Topic: fsm.UUID{1}}, p, []int32{7, 5000, 5001}).GetPartitionChange()
-	if got := rec.GetReplicas().GetIds(); len(got) != fsm.MaxReplicas || got[fsm.MaxReplicas-1] != 5000 || !slices.Equal(rec.GetRemovingReplicas().GetIds(), []int32{5000}) {
+	if got := rec.GetReplicas().GetIds(); len(got) != fsm.MaxReplicas ||
+		got[fsm.MaxReplicas-1] != 5000 || !slices.Equal(rec.GetRemovingReplicas().GetIds(), []int32{5000}) {
 		t.Fatalf("%d replicas, removing %v", len(got), rec.GetRemovingReplicas())
 	}
 }

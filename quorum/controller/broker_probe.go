@@ -312,7 +312,8 @@ func (w *Watch) Answered(broker int32, id uint64, result ProbeResult, remote str
 	}
 	delete(w.inFlight, broker)
 	before := w.reached[broker]
-	known := before.remote != "" && before.remote == p.Address && before.brokerEpoch == p.BrokerEpoch && before.registered == p.registered
+	known := before.remote != "" && before.remote == p.Address &&
+		before.brokerEpoch == p.BrokerEpoch && before.registered == p.registered
 	if result == ProbeAccepted || !known {
 		if result != ProbeAccepted {
 			remote = ""

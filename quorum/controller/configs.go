@@ -50,7 +50,8 @@ func AlterConfigs(img *fsm.Image, env *Env, req *controllerv1.AlterConfigsReques
 		case n == 0:
 			continue // a duplicate, already in the reply
 		case n > 1:
-			result.Error = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the resource is in the request %d times", n)
+			result.Error = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+				"the resource is in the request %d times", n)
 		default:
 			result.Error = c.alter(r)
 		}
@@ -68,7 +69,8 @@ func AlterConfigs(img *fsm.Image, env *Env, req *controllerv1.AlterConfigsReques
 }
 
 func mayAllowUnclean(r *metadatav1.Record) bool {
-	return r.GetConfig().GetKey() == topicconfig.UncleanLeaderElectionEnable && !strings.EqualFold(r.GetConfig().GetValue(), "false")
+	return r.GetConfig().GetKey() == topicconfig.UncleanLeaderElectionEnable &&
+		!strings.EqualFold(r.GetConfig().GetValue(), "false")
 }
 
 // configuring holds the state of one AlterConfigs request.
@@ -128,10 +130,12 @@ func (c *configuring) resource(r *controllerv1.AlterConfigsResource) (fsm.Config
 	switch r.GetType() {
 	case resourceTopic:
 		if r.GetName() == "" {
-			return fsm.ConfigResource{}, itemError(invalid, "the topic name is empty; to set a default for all topics, alter the cluster-wide broker config")
+			return fsm.ConfigResource{}, itemError(invalid,
+				"the topic name is empty; to set a default for all topics, alter the cluster-wide broker config")
 		}
 		if _, ok := c.img.TopicByName(r.GetName()); !ok {
-			return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "there is no topic %.60q", r.GetName())
+			return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
+				"there is no topic %.60q", r.GetName())
 		}
 		return fsm.TopicResource(r.GetName()), nil
 	case resourceBroker:
@@ -150,13 +154,15 @@ func (c *configuring) brokerResource(name string) (fsm.ConfigResource, *controll
 	}
 	n, err := strconv.ParseInt(name, 10, 32)
 	if err != nil {
-		return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "invalid broker id %.60q; expected a number", name)
+		return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			"invalid broker id %.60q; expected a number", name)
 	}
 	id := int32(n)
 	_, broker := c.img.Broker(id)
 	_, controller := c.img.Controller(id)
 	if !broker && !controller {
-		return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "broker %d is not registered", id)
+		return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			"broker %d is not registered", id)
 	}
 	return fsm.BrokerResource(strconv.FormatInt(n, 10)), nil
 }
@@ -170,7 +176,8 @@ func changedConfigs(resource fsm.ConfigResource, was map[string]string, r *contr
 	seen := map[string]bool{}
 	for _, change := range r.GetChanges() {
 		if seen[change.GetKey()] {
-			return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%.60s appears twice in the request", change.GetKey())
+			return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+				"%.60s appears twice in the request", change.GetKey())
 		}
 		seen[change.GetKey()] = true
 		if err := applyChange(resource, now, change); err != nil {
@@ -206,7 +213,8 @@ func applyChange(resource fsm.ConfigResource, now map[string]string, change *con
 func changeList(resource fsm.ConfigResource, now map[string]string, change *controllerv1.ConfigChange) *controllerv1.Error {
 	key, ok := topicconfig.SchemaOf(resource).Lookup(change.GetKey())
 	if !ok || key.Type != topicconfig.TypeList {
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG, "%.60s is not a list: APPEND and SUBTRACT are not supported", change.GetKey())
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG,
+			"%.60s is not a list: APPEND and SUBTRACT are not supported", change.GetKey())
 	}
 	value, set := now[change.GetKey()]
 	if !set {
@@ -242,7 +250,8 @@ func checkConfig(resource fsm.ConfigResource, key, value string) *controllerv1.E
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG
 	code := invalid
 	if resource.Type == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER {
-		code = controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST // as Kafka's ConfigAdminManager, for a static key or a bad value
+		// As Kafka's ConfigAdminManager, for a static key or a bad value.
+		code = controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST
 		if resource.Name != "" && slices.Contains(topicconfig.BalanceKeys(), key) {
 			return itemError(invalid, "%s cannot be set for a single broker; set it for the cluster", key)
 		}
@@ -265,7 +274,8 @@ func checkMinISRKept(resource fsm.ConfigResource, was, now map[string]string) *c
 	_, had := was[topicconfig.MinInSyncReplicas]
 	if _, has := now[topicconfig.MinInSyncReplicas]; had && !has {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG,
-			"the cluster's %s cannot be deleted, because all brokers must use the same value; set another value instead", topicconfig.MinInSyncReplicas)
+			"the cluster's %s cannot be deleted, because all brokers must use the same value; set another value instead",
+			topicconfig.MinInSyncReplicas)
 	}
 	return nil
 }
@@ -274,7 +284,8 @@ func checkMinISRKept(resource fsm.ConfigResource, was, now map[string]string) *c
 // since it was set, and that must not block changes of other keys.
 func (c *configuring) checkNewMinISR(resource fsm.ConfigResource, was, now map[string]string) *controllerv1.Error {
 	topic, ok := c.img.TopicByName(resource.Name)
-	if !ok || resource != fsm.TopicResource(resource.Name) || was[topicconfig.MinInSyncReplicas] == now[topicconfig.MinInSyncReplicas] {
+	if !ok || resource != fsm.TopicResource(resource.Name) ||
+		was[topicconfig.MinInSyncReplicas] == now[topicconfig.MinInSyncReplicas] {
 		return nil
 	}
 	factor := math.MaxInt
@@ -287,16 +298,18 @@ func (c *configuring) checkNewMinISR(resource fsm.ConfigResource, was, now map[s
 // checkMinISR refuses a topic's own min.insync.replicas above its replication factor. Kafka accepts the value, and then
 // acknowledges records with fewer copies than it asks for. An internal topic that still grows counts with its target.
 //
-// A value up to the cluster's is accepted, because the topic would inherit that one. Tools copy it from DescribeConfigs,
-// for example when they delete a topic and create it again.
+// A value up to the cluster's is accepted, because the topic would inherit that one. Tools copy it from
+// DescribeConfigs, for example when they delete a topic and create it again.
 func checkMinISR(img *fsm.Image, configs map[string]string, factor int) *controllerv1.Error {
 	if target, err := strconv.Atoi(strings.TrimSpace(configs[topicconfig.TargetReplicas])); err == nil {
 		factor = max(factor, target)
 	}
 	inherited := int(topicconfig.MinInSync(img, nil, ""))
-	if n, err := strconv.Atoi(strings.TrimSpace(configs[topicconfig.MinInSyncReplicas])); err == nil && n > max(factor, inherited) {
+	n, err := strconv.Atoi(strings.TrimSpace(configs[topicconfig.MinInSyncReplicas]))
+	if err == nil && n > max(factor, inherited) {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG,
-			"%s=%d is larger than the replication factor %d; set at most %[3]d, or give the topic more replicas", topicconfig.MinInSyncReplicas, n, factor)
+			"%s=%d is larger than the replication factor %d; set at most %[3]d, or give the topic more replicas",
+			topicconfig.MinInSyncReplicas, n, factor)
 	}
 	return nil
 }

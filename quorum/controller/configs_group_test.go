@@ -16,13 +16,16 @@ import (
 
 // setGroups sets consumer.heartbeat.interval.ms of the groups, or deletes it if value is nil. It returns the errors.
 func (w *world) setGroups(value *string, ids ...string) (refusals string) {
-	change := &controllerv1.ConfigChange{Key: "consumer.heartbeat.interval.ms", Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: value}
+	change := &controllerv1.ConfigChange{
+		Key: "consumer.heartbeat.interval.ms", Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: value,
+	}
 	if value == nil {
 		change.Operation = controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE
 	}
 	req := &controllerv1.AlterConfigsRequest{}
 	for _, id := range ids {
-		req.Resources = append(req.Resources, &controllerv1.AlterConfigsResource{Type: resourceGroup, Name: id, Changes: []*controllerv1.ConfigChange{change}})
+		req.Resources = append(req.Resources,
+			&controllerv1.AlterConfigsResource{Type: resourceGroup, Name: id, Changes: []*controllerv1.ConfigChange{change}})
 	}
 	d := AlterConfigs(w.img, w.env, req)
 	commit(w, d, nil)
@@ -46,7 +49,8 @@ func TestTheGroupsWithConfigsAreLimited(t *testing.T) {
 			t.Fatal(got)
 		}
 	}
-	if got := w.setGroups(proto.String("7000"), "last", "over", "0"); !strings.HasPrefix(got, "over: 10000 groups have configs") || strings.Count(got, "\n") != 1 {
+	if got := w.setGroups(proto.String("7000"),
+		"last", "over", "0"); !strings.HasPrefix(got, "over: 10000 groups have configs") || strings.Count(got, "\n") != 1 {
 		t.Errorf("at the limit: %q", got)
 	}
 	if got := w.setGroups(nil, "0", "over") + w.setGroups(value, "over"); got != "" {
@@ -57,7 +61,8 @@ func TestTheGroupsWithConfigsAreLimited(t *testing.T) {
 func TestAHeartbeatMustFitIntoTheSession(t *testing.T) {
 	w := newWorld(t)
 	w.env.Defaults.Topics = topicconfig.Static{"group.consumer.max.heartbeat.interval.ms": "50000"}
-	if got := w.setGroups(proto.String("45000"), "g"); !strings.Contains(got, "must be above consumer.heartbeat.interval.ms") {
+	if got := w.setGroups(proto.String("45000"), "g"); !strings.Contains(got,
+		"must be above consumer.heartbeat.interval.ms") {
 		t.Errorf("got %q", got)
 	}
 	if got := w.setGroups(proto.String("44999"), "g"); got != "" {
@@ -76,7 +81,8 @@ func TestGroupConfigsSurviveASnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := slices.Collect(img.ConfiguredGroups()); !slices.Equal(got, []string{"a", "b/\n"}) || img.Digest() != w.img.Digest() {
+	got := slices.Collect(img.ConfiguredGroups())
+	if !slices.Equal(got, []string{"a", "b/\n"}) || img.Digest() != w.img.Digest() {
 		t.Errorf("groups %q, digest %v, want %v", got, img.Digest(), w.img.Digest())
 	}
 }

@@ -18,7 +18,8 @@ func RegisterController(img *fsm.Image, env *Env, rec *metadatav1.ControllerRegi
 	if was, ok := img.Controller(rec.GetNodeId()); ok && sameController(was, rec) {
 		return Decision[struct{}]{}
 	}
-	if target, ok := img.QuorumVoter(rec.GetNodeId()); ok && !slices.Equal(target.DirectoryID.Bytes(), rec.GetDirectoryId()) {
+	target, ok := img.QuorumVoter(rec.GetNodeId())
+	if ok && !slices.Equal(target.DirectoryID.Bytes(), rec.GetDirectoryId()) {
 		return Decision[struct{}]{} // a directory that is leaving must not overwrite the registration of its replacement
 	}
 	why := reason("controller_registered", "quorum node %d registered its address", rec.GetNodeId())

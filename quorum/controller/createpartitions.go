@@ -29,7 +29,8 @@ func CreatePartitions(img *fsm.Image, env *Env, req *controllerv1.CreatePartitio
 		case n == 0:
 			continue // a duplicate, already in the reply
 		case n > 1:
-			result.Error = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %.60q is in the request %d times", t.GetName(), n)
+			result.Error = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+				"topic %.60q is in the request %d times", t.GetName(), n)
 		default:
 			result.Returned, result.Error = g.grow(t)
 		}
@@ -76,14 +77,17 @@ func (g *growth) grow(t *controllerv1.GrowingTopic) (returned []int32, refused *
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_PARTITIONS
 	topic, ok := g.img.TopicByName(t.GetName())
 	if !ok {
-		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "there is no topic %.60q", t.GetName())
+		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "there is no topic %.60q",
+			t.GetName())
 	}
 	has, wants := topic.NumPartitions(), t.GetCount()
 	switch {
 	case topic.Name() == fsm.OffsetsTopic:
-		return nil, itemError(invalid, "cannot add partitions to %s: consumer groups would no longer find their committed offsets", topic.Name())
+		return nil, itemError(invalid,
+			"cannot add partitions to %s: consumer groups would no longer find their committed offsets", topic.Name())
 	case topic.Name() == fsm.TransactionsTopic:
-		return nil, itemError(invalid, "cannot add partitions to %s: producers would no longer find their open transactions", topic.Name())
+		return nil, itemError(invalid,
+			"cannot add partitions to %s: producers would no longer find their open transactions", topic.Name())
 	case wants == has:
 		return nil, itemError(invalid, "topic %s already has %d partitions", topic.Name(), has)
 	case wants < has:
@@ -141,6 +145,7 @@ func (g *growth) placeMore(t *controllerv1.GrowingTopic, n, factor int) ([]place
 
 func partitionRecord(topic fsm.UUID, id int32, p placement) *metadatav1.Record {
 	return &metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
-		TopicId: topic.Bytes(), PartitionId: id, Replicas: p.replicas, Isr: p.isr, Leader: p.isr[0], Directories: p.directories,
+		TopicId: topic.Bytes(), PartitionId: id, Replicas: p.replicas,
+		Isr: p.isr, Leader: p.isr[0], Directories: p.directories,
 	}}}
 }

@@ -25,7 +25,8 @@ func CreateTopics(img *fsm.Image, env *Env, req *controllerv1.CreateTopicsReques
 	}
 	if total := env.partitionsRequested(req); total > env.Limits.MaxPartitionsPerRequest {
 		return refuse[*controllerv1.CreateTopicsResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-			"the request would create %d partitions, but the limit is %d; split the request", total, env.Limits.MaxPartitionsPerRequest)
+			"the request would create %d partitions, but the limit is %d; split the request",
+			total, env.Limits.MaxPartitionsPerRequest)
 	}
 	c := &creation{img: img, env: env, quota: env.meter(img, req.GetContext()), times: countNames(req)}
 	reply := &controllerv1.CreateTopicsResponse{}
@@ -109,7 +110,8 @@ func (c *creation) create(t *controllerv1.CreatableTopic) *controllerv1.CreateTo
 	if err != nil {
 		return refused(err)
 	}
-	if err := cmp.Or(checkTargetReplicas(t.GetName(), configs), checkMinISR(c.img, configs, len(partitions[0].replicas))); err != nil {
+	if err := cmp.Or(checkTargetReplicas(t.GetName(), configs),
+		checkMinISR(c.img, configs, len(partitions[0].replicas))); err != nil {
 		return refused(err)
 	}
 	if err := c.permit(t.GetName(), configs, partitions); err != nil {
@@ -140,19 +142,22 @@ func (c *creation) permit(name string, configs map[string]string, partitions []p
 func (c *creation) checkName(name string) *controllerv1.Error {
 	switch {
 	case c.times[name] > 1:
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %.60q is in the request %d times", name, c.times[name])
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %.60q is in the request %d times",
+			name, c.times[name])
 	case name == clusterMetadataTopic:
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %s is reserved", name)
 	}
 	if t, ok := c.img.TopicByName(name); ok {
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS, "topic %s already exists, with id %s", name, t.ID())
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS, "topic %s already exists, with id %s",
+			name, t.ID())
 	}
 	if err := fsm.CheckTopicName(name); err != nil {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_TOPIC_EXCEPTION, "%s", err)
 	}
 	if existing, collides := c.img.TopicNameCollides(name); collides { // as in Kafka, not within one request
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_TOPIC_EXCEPTION,
-			"topic %s collides with topic %s, because metric names treat '.' and '_' as equal; choose another name", name, existing)
+			"topic %s collides with topic %s, because metric names treat '.' and '_' as equal; choose another name",
+			name, existing)
 	}
 	return nil
 }
@@ -274,7 +279,8 @@ func (c *creation) automatic(partitions, factor int) ([]placement, *controllerv1
 		replicas := p.place(factor)
 		out[i] = c.placed(replicas)
 		if len(out[i].isr) == 0 {
-			return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR, "none of the brokers %v is up", replicas)
+			return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR,
+				"none of the brokers %v is up", replicas)
 		}
 	}
 	return out, nil
@@ -319,7 +325,8 @@ func (c *creation) manual(t *controllerv1.CreatableTopic) ([]placement, *control
 	for i := range out {
 		p, ok := byID[int32(i)] //nolint:gosec // MaxPartitionsPerRequest bounds it
 		if !ok {
-			return nil, badAssignment("the %d assignments lack partition %d; they must cover partitions 0 to %d", len(byID), i, len(byID)-1)
+			return nil, badAssignment("the %d assignments lack partition %d; they must cover partitions 0 to %d",
+				len(byID), i, len(byID)-1)
 		}
 		out[i] = p
 	}
@@ -358,7 +365,8 @@ func (c *creation) checkAssignment(a *controllerv1.ReplicaAssignment, factor int
 			return badAssignment("partition %d is assigned to broker %d, which is not registered", a.GetPartitionId(), id)
 		}
 		if why := whyNoNewReplicas(b); why != "" {
-			return badAssignment("partition %d is assigned to broker %d, which accepts no new replicas: %s", a.GetPartitionId(), id, why)
+			return badAssignment("partition %d is assigned to broker %d, which accepts no new replicas: %s",
+				a.GetPartitionId(), id, why)
 		}
 		if seen[id] {
 			return badAssignment("partition %d is assigned to broker %d twice", a.GetPartitionId(), id)
@@ -366,7 +374,8 @@ func (c *creation) checkAssignment(a *controllerv1.ReplicaAssignment, factor int
 		seen[id] = true
 	}
 	if factor != 0 && len(ids) != factor {
-		return badAssignment("partition %d has %d replicas, but the other partitions have %d", a.GetPartitionId(), len(ids), factor)
+		return badAssignment("partition %d has %d replicas, but the other partitions have %d",
+			a.GetPartitionId(), len(ids), factor)
 	}
 	if len(c.activeOf(ids)) == 0 {
 		return badAssignment("none of the brokers %v of partition %d is up", ids, a.GetPartitionId())

@@ -11,7 +11,8 @@ import (
 // demoteDamaged handles a broker's reports about its own logs (docs/internals/design/replication.md#repair). The reply
 // is empty: the broker reads the results from the metadata, and repeats a report that had none.
 //
-// A report counts only in its partition epoch. So of two replicas that ask for a repair together, only one leaves the ISR.
+// A report counts only in its partition epoch.
+// So of two replicas that ask for a repair together, only one leaves the ISR.
 func (e *Env) demoteDamaged(img *fsm.Image, broker int32, items []*controllerv1.DamagedReplica) Decision[*controllerv1.AlterPartitionsResponse] {
 	v, now := newView(img), e.Now
 	d := Decision[*controllerv1.AlterPartitionsResponse]{Reply: &controllerv1.AlterPartitionsResponse{}}
@@ -31,7 +32,8 @@ func (e *Env) demoteDamaged(img *fsm.Image, broker int32, items []*controllerv1.
 			}
 		}
 	}
-	why := reason("replica_damaged", "broker %d reported damage, or a cut by recovery, in %s", broker, counted(len(records), "log"))
+	why := reason("replica_damaged", "broker %d reported damage, or a cut by recovery, in %s",
+		broker, counted(len(records), "log"))
 	d.Batches = e.batches(img, why, records)
 	return d
 }

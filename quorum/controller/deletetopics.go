@@ -15,7 +15,8 @@ func DeleteTopics(img *fsm.Image, env *Env, req *controllerv1.DeleteTopicsReques
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.DeleteTopicsResponse]{Refused: refused}
 	}
-	d := &deletion{img: img, env: env, quota: env.meter(img, req.GetContext()), asked: map[fsm.UUID]int{}, names: map[string]int{}, holders: map[int32]bool{}}
+	d := &deletion{img: img, env: env, quota: env.meter(img,
+		req.GetContext()), asked: map[fsm.UUID]int{}, names: map[string]int{}, holders: map[int32]bool{}}
 	for _, t := range req.GetTopics() {
 		d.count(t)
 	}
@@ -64,16 +65,19 @@ type deletion struct {
 func (d *deletion) find(t *controllerv1.DeletableTopic) (*fsm.Topic, *controllerv1.Error) {
 	switch byName, byID := t.GetName() != "", len(t.GetTopicId()) > 0; {
 	case byName && byID:
-		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %.60q is given by both name and id; use only one", t.GetName())
+		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			"topic %.60q is given by both name and id; use only one", t.GetName())
 	case byName:
 		if topic, ok := d.img.TopicByName(t.GetName()); ok {
 			return topic, nil
 		}
-		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "there is no topic %.60q", t.GetName())
+		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "there is no topic %.60q",
+			t.GetName())
 	case byID:
 		id, err := fsm.UUIDFromBytes(t.GetTopicId())
 		if err != nil {
-			return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the topic id has %d bytes; expected 16", len(t.GetTopicId()))
+			return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+				"the topic id has %d bytes; expected 16", len(t.GetTopicId()))
 		}
 		if topic, ok := d.img.Topic(id); ok {
 			return topic, nil
@@ -99,11 +103,14 @@ func (d *deletion) delete(t *controllerv1.DeletableTopic) *controllerv1.DeleteTo
 	topic, err := d.find(t)
 	switch {
 	case err == nil && d.asked[topic.ID()] > 1:
-		err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %s is in the request %d times", topic.Name(), d.asked[topic.ID()])
+		err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %s is in the request %d times",
+			topic.Name(), d.asked[topic.ID()])
 	case err != nil && d.names[t.GetName()] > 1:
-		err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %.60q is in the request %d times", t.GetName(), d.names[t.GetName()])
+		err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %.60q is in the request %d times",
+			t.GetName(), d.names[t.GetName()])
 	case err == nil && !d.env.Defaults.TopicDeletion:
-		err = itemError(controllerv1.ErrorCode_ERROR_CODE_TOPIC_DELETION_DISABLED, "delete.topic.enable is false on the controller")
+		err = itemError(controllerv1.ErrorCode_ERROR_CODE_TOPIC_DELETION_DISABLED,
+			"delete.topic.enable is false on the controller")
 	case err == nil && topic.Name() == fsm.TransactionsTopic:
 		err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
 			"cannot delete %s: open transactions would never end, and would block read_committed consumers; its records expire after transactional.id.expiration.ms", topic.Name())

@@ -14,7 +14,8 @@ const denialBytesMax = 1024
 // DenyCertificate denies the certificates with one name (docs/internals/design/security.md#denials). The caller has
 // checked the name, and that the denial locks out neither the requester nor a running quorum node.
 //
-// It also removes the delegation tokens of a denied principal, because they log in as that principal without a certificate.
+// It also removes the delegation tokens of a denied principal, because they log in as that principal without a
+// certificate.
 //
 // It is allowed before a restore is confirmed, because the snapshot may be older than a denial.
 func DenyCertificate(img *fsm.Image, env *Env, req *controllerv1.DenyCertificateRequest) Decision[*controllerv1.DenyCertificateResponse] {
@@ -25,7 +26,8 @@ func DenyCertificate(img *fsm.Image, env *Env, req *controllerv1.DenyCertificate
 	if err != nil {
 		return refuse[*controllerv1.DenyCertificateResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%v", err)
 	}
-	if old, ok := img.Denial(d.Name); ok && old.SuccessorKey == d.SuccessorKey && old.SuccessorNotBeforeMs == d.SuccessorNotBeforeMs {
+	old, ok := img.Denial(d.Name)
+	if ok && old.SuccessorKey == d.SuccessorKey && old.SuccessorNotBeforeMs == d.SuccessorNotBeforeMs {
 		return Decision[*controllerv1.DenyCertificateResponse]{Reply: &controllerv1.DenyCertificateResponse{}}
 	}
 	record, refused := env.denialRecord(img, d)
@@ -66,8 +68,9 @@ func AllowCertificate(img *fsm.Image, env *Env, req *controllerv1.AllowCertifica
 		RemoveDeniedCertificate: &metadatav1.RemoveDeniedCertificate{Name: req.GetName()},
 	}}
 	return Decision[*controllerv1.AllowCertificateResponse]{
-		Batches: env.batches(img, reason("certificate_allowed", "%s was allowed again by request", req.GetName()), []*metadatav1.Record{record}),
-		Reply:   &controllerv1.AllowCertificateResponse{Changed: true},
+		Batches: env.batches(img, reason("certificate_allowed", "%s was allowed again by request", req.GetName()),
+			[]*metadatav1.Record{record}),
+		Reply: &controllerv1.AllowCertificateResponse{Changed: true},
 	}
 }
 

@@ -71,9 +71,9 @@ func reportsDirectoryChange(b *fsm.Broker, req *controllerv1.SessionRequest) boo
 		!slices.Equal(among(b.Directories, req.GetCordonedDirectories()), b.CordonedDirectories)
 }
 
-// updateDirectories records failed (KIP-858), cordoned (KIP-1066) and unwritable directories. Partition changes come first
-// and the registration last, so the next heartbeat completes an interrupted decision. A broker with no directory left stays
-// fenced until it registers again.
+// updateDirectories records failed (KIP-858), cordoned (KIP-1066) and unwritable directories. Partition changes come
+// first and the registration last, so the next heartbeat completes an interrupted decision. A broker with no directory
+// left stays fenced until it registers again.
 func (e *Env) updateDirectories(img *fsm.Image, b *fsm.Broker, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
 	failed := failedDirectories(b, req.GetOfflineDirectories())
 	online := slices.DeleteFunc(slices.Clone(b.Directories), func(d fsm.UUID) bool { return slices.Contains(failed, d) })

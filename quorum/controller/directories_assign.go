@@ -31,12 +31,14 @@ func AssignReplicas(img *fsm.Image, env *Env, req *controllerv1.AssignReplicasRe
 	var records []*metadatav1.Record
 	for _, item := range req.GetReplicas() {
 		rec, err := a.assign(item)
-		reply.Replicas = append(reply.Replicas, &controllerv1.AssignReplicaResult{TopicId: item.GetTopicId(), PartitionId: item.GetPartitionId(), Error: err})
+		reply.Replicas = append(reply.Replicas,
+			&controllerv1.AssignReplicaResult{TopicId: item.GetTopicId(), PartitionId: item.GetPartitionId(), Error: err})
 		if rec != nil {
 			records = append(records, changeRecord(rec))
 		}
 	}
-	why := reason("replicas_assigned", "broker %d reported the log directories of %s", b.ID, counted(len(records), "replica"))
+	why := reason("replicas_assigned", "broker %d reported the log directories of %s",
+		b.ID, counted(len(records), "replica"))
 	return Decision[*controllerv1.AssignReplicasResponse]{Batches: env.batches(img, why, records), Reply: reply}
 }
 
@@ -68,7 +70,8 @@ func (a *assigning) assign(item *controllerv1.ReplicaAssignmentToDirectory) (*me
 	directory, err := fsm.UUIDFromBytes(item.GetDirectory())
 	if err != nil || (isReserved(directory) && directory != fsm.LostDirectory) {
 		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			"%s-%d: invalid directory id %x; expected 16 bytes that are not a reserved id", topic.Name(), id.Partition, item.GetDirectory())
+			"%s-%d: invalid directory id %x; expected 16 bytes that are not a reserved id",
+			topic.Name(), id.Partition, item.GetDirectory())
 	}
 	if err := a.checkKept(id, was, directory, topic.Name()); err != nil {
 		return nil, err

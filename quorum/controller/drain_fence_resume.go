@@ -22,7 +22,8 @@ import (
 func HoldBroker(img *fsm.Image, env *Env, req *controllerv1.HoldBrokerRequest) Decision[*controllerv1.HoldBrokerResponse] {
 	// Resuming is allowed before a restore is confirmed, because partitions may be waiting for the held broker's logs.
 	// Fencing is not allowed, because it could cause unclean elections.
-	if refused := refuseUnconfirmed(img); refused != nil && req.GetHold() != metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED {
+	refused := refuseUnconfirmed(img)
+	if refused != nil && req.GetHold() != metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED {
 		return Decision[*controllerv1.HoldBrokerResponse]{Refused: refused}
 	}
 	b, ok := img.Broker(req.GetBrokerId())

@@ -37,7 +37,8 @@ func WithDryRun[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]
 		}
 		r, err := seeded.dryRun(img, d.Batches)
 		if err != nil {
-			return refuse[Resp](controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "internal error: the dry run produced invalid metadata records: %v", err)
+			return refuse[Resp](controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR,
+				"internal error: the dry run produced invalid metadata records: %v", err)
 		}
 		setDryRun(d.Reply, r)
 		return Decision[Resp]{Reply: d.Reply}
@@ -112,7 +113,8 @@ func (e *Env) dryRun(img *fsm.Image, batches []*metadatav1.Batch) (*controllerv1
 	e.compareValues(r, img, after)
 	e.comparePartitions(r, img, after, delta)
 	r.Brokers = compareLoads(img, after)
-	r.Irreversible = bounded(append(e.irreversible(img, after, delta, r.GetRecords()), e.newlyCompacted(img, after, r.GetRecords())...))
+	r.Irreversible = bounded(append(e.irreversible(img, after, delta, r.GetRecords()),
+		e.newlyCompacted(img, after, r.GetRecords())...))
 	return r, nil
 }
 
@@ -137,7 +139,8 @@ func (e *Env) comparePartitions(r *controllerv1.DryRun, before, after *fsm.Image
 		for _, p := range t.Partitions {
 			r.PartitionsChanged++
 			change := &controllerv1.DryRunPartition{
-				Topic: t.Name, PartitionId: p.Partition, Before: e.partitionState(before, t.Name, p.Old), After: e.partitionState(after, t.Name, p.New),
+				Topic: t.Name, PartitionId: p.Partition, Before: e.partitionState(before, t.Name, p.Old),
+				After: e.partitionState(after, t.Name, p.New),
 			}
 			if len(r.GetPartitions()) < maxDryRunPartitions {
 				r.Partitions = append(r.Partitions, change)
@@ -210,7 +213,8 @@ func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records [
 			lines = append(lines, fmt.Sprintf("topic %s and its %d partitions are deleted; `skiff topic undelete` can recover them for 24 hours, or less if a broker runs low on disk space",
 				t.Name, t.Old.NumPartitions()))
 			if t.Name == fsm.OffsetsTopic {
-				lines = append(lines, "every consumer group loses its committed offsets and restarts according to auto.offset.reset")
+				lines = append(lines,
+					"every consumer group loses its committed offsets and restarts according to auto.offset.reset")
 			}
 			continue
 		case t.Old != nil && t.New.NumPartitions() > t.Old.NumPartitions():
@@ -219,7 +223,8 @@ func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records [
 		}
 		for _, p := range t.Partitions {
 			if p.Old != nil && p.New != nil && p.New.Recovering && !p.Old.Recovering {
-				text := fmt.Sprintf("%s-%d: records that broker %d lacks are lost, including acknowledged ones", t.Name, p.Partition, p.New.Leader)
+				text := fmt.Sprintf("%s-%d: records that broker %d lacks are lost, including acknowledged ones",
+					t.Name, p.Partition, p.New.Leader)
 				if l := e.liveLogs(before, fsm.PartitionID{Topic: t.New.ID(), Partition: p.Partition}, *p.Old); l != nil {
 					text += "; " + l.String()
 				}
@@ -277,7 +282,8 @@ func soleCopies(before *fsm.Image, broker int32) []string {
 func (e *Env) newlyCompacted(before, after *fsm.Image, records []*metadatav1.Record) []string {
 	var lines []string
 	check := func(static topicconfig.Static, topic string) {
-		if _, ok := before.TopicByName(topic); ok && !topicconfig.Of(before, static, topic).Compact && topicconfig.Of(after, static, topic).Compact {
+		_, ok := before.TopicByName(topic)
+		if ok && !topicconfig.Of(before, static, topic).Compact && topicconfig.Of(after, static, topic).Compact {
 			lines = append(lines, fmt.Sprintf("topic %s becomes compacted: only the newest record of each key is kept, and records without a key are removed", topic))
 		}
 	}

@@ -30,7 +30,8 @@ func TestMarginsAreOfThePartitionsThatExist(t *testing.T) {
 			countMargin(got, s)
 		}
 		if got.GetMinMargin() != c.margin || got.GetChangedPartitions() != c.counted {
-			t.Errorf("%s: margin %d of %d partitions, want %d of %d", c.name, got.GetMinMargin(), got.GetChangedPartitions(), c.margin, c.counted)
+			t.Errorf("%s: margin %d of %d partitions, want %d of %d",
+				c.name, got.GetMinMargin(), got.GetChangedPartitions(), c.margin, c.counted)
 		}
 	}
 }
@@ -58,24 +59,36 @@ func TestDryRunsShowValuesBeforeAndAfter(t *testing.T) {
 		if value == nil {
 			change.Operation = controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE
 		}
-		return valuesOf(w, AlterConfigs, &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{Type: kind, Name: name, Changes: []*controllerv1.ConfigChange{change}}}})
+		return valuesOf(w, AlterConfigs,
+			&controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{
+				{Type: kind, Name: name, Changes: []*controllerv1.ConfigChange{change}},
+			}})
 	}
 	quota := func(value *float64) []string {
 		return valuesOf(w, AlterClientQuotas, &controllerv1.AlterClientQuotasRequest{Entries: []*controllerv1.AlterQuotas{{
-			Entity: []*metadatav1.QuotaEntity{{Type: "user", Name: proto.String("alice")}}, Changes: []*controllerv1.QuotaChange{{Key: "producer_byte_rate", Value: value}},
+			Entity: []*metadatav1.QuotaEntity{
+				{Type: "user", Name: proto.String("alice")},
+			}, Changes: []*controllerv1.QuotaChange{{Key: "producer_byte_rate", Value: value}},
 		}}})
 	}
 	hold := func(hold metadatav1.BrokerHold) []string {
 		return valuesOf(w, HoldBroker, &controllerv1.HoldBrokerRequest{BrokerId: 1, Hold: hold})
 	}
 	for i, c := range []struct{ got, want []string }{
-		{configs(resourceTopic, "orders", "retention.ms", proto.String("1000")), []string{"retention.ms of topic orders: not set: 604800000 by default -> 1000"}},
-		{configs(resourceTopic, "orders", "retention.ms", proto.String("2000")), []string{"retention.ms of topic orders: 1000 -> 2000"}},
-		{configs(resourceBroker, "", "log.retention.ms", proto.String("5000")), []string{"log.retention.ms of cluster: not set -> 5000"}},
-		{configs(resourceTopic, "orders", "retention.ms", nil), []string{"retention.ms of topic orders: 2000 -> not set: 5000 from the cluster"}},
+		{configs(resourceTopic, "orders", "retention.ms", proto.String("1000")), []string{
+			"retention.ms of topic orders: not set: 604800000 by default -> 1000",
+		}},
+		{configs(resourceTopic,
+			"orders", "retention.ms", proto.String("2000")), []string{"retention.ms of topic orders: 1000 -> 2000"}},
+		{configs(resourceBroker, "",
+			"log.retention.ms", proto.String("5000")), []string{"log.retention.ms of cluster: not set -> 5000"}},
+		{configs(resourceTopic, "orders", "retention.ms", nil), []string{
+			"retention.ms of topic orders: 2000 -> not set: 5000 from the cluster",
+		}},
 		{quota(proto.Float64(1 << 30)), []string{"producer_byte_rate of user alice: not set -> 1073741824"}},
 		{quota(nil), []string{"producer_byte_rate of user alice: 1073741824 -> not set"}},
-		{configs(resourceBroker, "1", "log.retention.ms", proto.String("2")), []string{"log.retention.ms of broker 1: not set -> 2"}},
+		{configs(resourceBroker, "1",
+			"log.retention.ms", proto.String("2")), []string{"log.retention.ms of broker 1: not set -> 2"}},
 		{hold(metadatav1.BrokerHold_BROKER_HOLD_DRAINED), []string{"hold of broker 1: none -> drained"}},
 		{hold(metadatav1.BrokerHold_BROKER_HOLD_FENCED), []string{"hold of broker 1: drained -> fenced"}},
 	} {
@@ -93,24 +106,29 @@ func TestDryRunsWarnOfPermanentLoss(t *testing.T) {
 		w.create(name, []int32{1})
 	}
 	set := func(kind int32, name, key, value string) []string {
-		return valuesOf(w, AlterConfigs, &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{Type: kind, Name: name, Changes: []*controllerv1.ConfigChange{
-			{Key: key, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String(value)},
-		}}}})[1:]
+		return valuesOf(w,
+			AlterConfigs, &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{Type: kind,
+				Name: name, Changes: []*controllerv1.ConfigChange{
+					{Key: key, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String(value)},
+				}}}})[1:]
 	}
 	remove := func(name string) []string {
-		return valuesOf(w, DeleteTopics, &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: name}}})
+		return valuesOf(w, DeleteTopics,
+			&controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: name}}})
 	}
 	const compacted = " becomes compacted: only the newest record of each key is kept, and records without a key are removed"
 	const deleted = " and its 1 partitions are deleted; `skiff topic undelete` can recover them for 24 hours, or less if a broker runs low on disk space"
 	for i, c := range []struct{ got, want []string }{
 		{set(resourceTopic, "orders", "cleanup.policy", "compact"), []string{"topic orders" + compacted}},
 		{set(resourceTopic, "orders", "cleanup.policy", "compact,delete"), nil},
-		{set(resourceTopic, "__consumer_offsets", "cleanup.policy", "compact"), []string{"topic __consumer_offsets" + compacted}},
+		{set(resourceTopic, "__consumer_offsets", "cleanup.policy",
+			"compact"), []string{"topic __consumer_offsets" + compacted}},
 		{set(resourceBroker, "1", "log.cleanup.policy", "compact"), []string{"topic events" + compacted}},
 		{set(resourceBroker, "", "log.cleanup.policy", "compact"), []string{"topic events" + compacted}},
 		{remove("events"), []string{"topic events" + deleted}},
 		{remove("__consumer_offsets"), []string{
-			"topic __consumer_offsets" + deleted, "every consumer group loses its committed offsets and restarts according to auto.offset.reset",
+			"topic __consumer_offsets" +
+				deleted, "every consumer group loses its committed offsets and restarts according to auto.offset.reset",
 		}},
 	} {
 		if !slices.Equal(c.got, c.want) {
@@ -127,7 +145,8 @@ func TestDryRunOfUnregisterNamesTheRecords(t *testing.T) {
 	w.create("copied", []int32{1, 2})
 	commit(w, fenceBroker(w.img, w.env, 1, reason("broker_process_gone", "it has stopped")), nil)
 	said := valuesOf(w, UnregisterBroker, &controllerv1.UnregisterBrokerRequest{BrokerId: 1})
-	if want := "alone-0: only broker 1 has all records; they are lost if it starts again with an empty disk"; len(said) != 2 || said[1] != want {
+	want := "alone-0: only broker 1 has all records; they are lost if it starts again with an empty disk"
+	if len(said) != 2 || said[1] != want {
 		t.Errorf("got %q, want %q", said, want)
 	}
 }
@@ -147,9 +166,13 @@ func TestDryRunWarnsOnlyOfELRsThatAreCleared(t *testing.T) {
 	w.beatAll([]int32{2, 3})
 	commit(w, ExpireSessions(w.img, w.env), nil)
 	for topic, want := range map[string]int{"led": 1, "leaderless": 0} {
-		change := &controllerv1.ConfigChange{Key: "min.insync.replicas", Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String("1")}
+		change := &controllerv1.ConfigChange{
+			Key: "min.insync.replicas", Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String("1"),
+		}
 		d := WithDryRun(AlterConfigs)(w.img, w.env, &controllerv1.AlterConfigsRequest{
-			ValidateOnly: true, Resources: []*controllerv1.AlterConfigsResource{{Type: resourceTopic, Name: topic, Changes: []*controllerv1.ConfigChange{change}}},
+			ValidateOnly: true, Resources: []*controllerv1.AlterConfigsResource{
+				{Type: resourceTopic, Name: topic, Changes: []*controllerv1.ConfigChange{change}},
+			},
 		})
 		if got := d.Reply.GetDryRun().GetIrreversible(); len(got) != want {
 			t.Errorf("topic %s: got the warnings %q, want %d", topic, got, want)

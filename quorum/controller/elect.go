@@ -91,8 +91,8 @@ func (e *Env) readyForPreferred(img *fsm.Image) iter.Seq[fsm.PartitionID] {
 }
 
 // A broker that its followers cannot reach may still fetch from them, and so rejoin the ISRs. Only leading again shows
-// whether the fault is over, and that can stop writes for replica.lag.time.max.ms. So the pause before each attempt doubles.
-// A restart of the broker or a new controller ends it, and an operator's election ignores it.
+// whether the fault is over, and that can stop writes for replica.lag.time.max.ms. So the pause before each attempt
+// doubles. A restart of the broker or a new controller ends it, and an operator's election ignores it.
 const (
 	offerPauseMin = 30 * time.Minute
 	offerPauseMax = 24 * time.Hour

@@ -9,9 +9,9 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// A broker that crashed without a reboot stays eligible, because the page cache has kept its writes. But it cannot notice
-// that a log has lost whole batches since the last checkpoint, for example when its volume was detached. Only another log
-// can show that. So its replica waits briefly for the log of a second ELR member, and the longer one leads
+// A broker that crashed without a reboot stays eligible, because the page cache has kept its writes. But it cannot
+// notice that a log has lost whole batches since the last checkpoint, for example when its volume was detached. Only
+// another log can show that. So its replica waits briefly for the log of a second ELR member, and the longer one leads
 // (docs/internals/design/elections.md#power-failures).
 //
 // All ELR members should have every committed record, so the election is clean with or without the comparison.
@@ -23,7 +23,8 @@ const secondLogWait = 10 * time.Second
 // crashMemory is how long a broker must run after a crash until a clean restart no longer repeats the wait.
 const crashMemory = 2 * completeLogWait
 
-// noteRestart records that a broker has a new process. A clean stop proves nothing while the last crash is still recorded.
+// noteRestart records that a broker has a new process.
+// A clean stop proves nothing while the last crash is still recorded.
 func (l *Liveness) noteRestart(id int32, crashed bool) {
 	if _, recent := l.crashed[id]; crashed || recent {
 		l.crashed[id] = time.Time{}
@@ -75,8 +76,8 @@ func (c *change) reportedLog(broker int32) (replicaLog, bool) {
 	return log, ok && !log.unreadable
 }
 
-// longestExtension returns the live replica outside elr that has all records of a broker's log and the most others, or that
-// broker. The broker must not have been fenced since its start, or its report could be from an earlier outage.
+// longestExtension returns the live replica outside elr that has all records of a broker's log and the most others, or
+// that broker. The broker must not have been fenced since its start, or its report could be from an earlier outage.
 func (c *change) longestExtension(broker int32, elr []int32) int32 {
 	best, reported := c.reportedLog(broker)
 	if b, ok := c.registered(broker); !ok || !reported || c.env.Liveness.lastFencing(broker) > b.Epoch {
@@ -112,5 +113,6 @@ func (e *Env) nextEligible(img *fsm.Image, l *liveLogs) (first comparison, found
 func (l *liveLogs) electExtension(c *change, winner int32) *metadatav1.Reason {
 	c.longestLog, c.longestIsEligible = winner, true
 	c.election, c.mayLead = electUnclean, func(id int32) bool { return id == winner } // electUnclean skips the wait
-	return reason("complete_log", "all in-sync replicas crashed, and broker %d has every record of an eligible replica and more; %s", winner, l)
+	return reason("complete_log",
+		"all in-sync replicas crashed, and broker %d has every record of an eligible replica and more; %s", winner, l)
 }

@@ -67,7 +67,8 @@ func TestBalanceLeadersMovesOnlyToACaughtUpBroker(t *testing.T) {
 func noise(w *world, records int) *metadatav1.Batch {
 	b := w.env.emptyBatch(w.img, reason("noise", "noise"))
 	for i := range records {
-		b.Records = append(b.Records, configRecord(fsm.BrokerResource(""), "message.max.bytes", fmt.Sprint(1_000_000+i), true))
+		b.Records = append(b.Records,
+			configRecord(fsm.BrokerResource(""), "message.max.bytes", fmt.Sprint(1_000_000+i), true))
 	}
 	return b
 }
@@ -161,7 +162,9 @@ func (s *rolling) rejoin(chosen func() bool) {
 			if p.Leader == noLeader || !chosen() {
 				continue
 			}
-			item := &controllerv1.AlterPartition{TopicId: topic.ID().Bytes(), PartitionId: i, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch}
+			item := &controllerv1.AlterPartition{
+				TopicId: topic.ID().Bytes(), PartitionId: i, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch,
+			}
 			for _, id := range p.Replicas {
 				if b, ok := s.img.Broker(id); ok && b.Active() {
 					item.NewIsr = append(item.NewIsr, &controllerv1.ISRMember{BrokerId: id, BrokerEpoch: b.Epoch})
@@ -225,7 +228,8 @@ func (s *rolling) checkMove(img *fsm.Image, c *metadatav1.PartitionChange) {
 	case !slices.Contains(p.ISR, to):
 		s.complain("partition %d goes to %d, which is not in the ISR %v", id.Partition, to, p.ISR)
 	case s.reported[to] < b.Epoch || img.AppliedOffset()-s.reported[to] > maxMetadataLag:
-		s.complain("partition %d goes to %d, which has applied %d of %d", id.Partition, to, s.reported[to], img.AppliedOffset())
+		s.complain("partition %d goes to %d, which has applied %d of %d",
+			id.Partition, to, s.reported[to], img.AppliedOffset())
 	case s.env.Now.Sub(s.heard[to]) > s.liveness.SessionTimeout()/2:
 		s.complain("partition %d goes to %d, which is silent", id.Partition, to)
 	}

@@ -21,8 +21,8 @@ import (
 // Kafka elects the first live replica, or the last leader, even if another replica still has every record. Here brokers
 // report their logs whenever a partition loses its leader, and the longest log wins.
 //
-// In the last case, a replica of a durable partition can prove that its log is complete. The election is then clean, and
-// does not wait long for the others (docs/internals/design/elections.md#complete-logs).
+// In the last case, a replica of a durable partition can prove that its log is complete. The election is then clean,
+// and does not wait long for the others (docs/internals/design/elections.md#complete-logs).
 
 // logReportTimeout is how long an unclean election waits for a live replica to report its log. A broker reports within
 // about a second, unless its disk or its network is slow.
@@ -32,8 +32,8 @@ const logReportTimeout = 5 * time.Second
 // may have more than the in-sync ones have kept, and brokers that start together do not register at the same moment.
 const lateBrokerWait = 5 * time.Second
 
-// completeLogWait is how long a complete log waits for the other last in-sync replicas. A disk that was rolled back to a
-// snapshot also looks complete, and only a longer log can show that.
+// completeLogWait is how long a complete log waits for the other last in-sync replicas. A disk that was rolled back to
+// a snapshot also looks complete, and only a longer log can show that.
 const completeLogWait = 30 * time.Second
 
 // electionWait holds the timers of one leaderless partition.
@@ -126,7 +126,8 @@ func (e *Env) isFencedLate(img *fsm.Image, id int32, p fsm.Partition) bool {
 //
 // A single candidate wins whatever its log is, so there is no reason to wait for its report.
 func (l *liveLogs) awaitsReports(now time.Time) bool {
-	return len(l.unreported) > 0 && len(l.reported)+len(l.unreported) > 1 && now.Sub(l.wait.unreportedSince) < logReportTimeout
+	return len(l.unreported) > 0 && len(l.reported)+len(l.unreported) > 1 &&
+		now.Sub(l.wait.unreportedSince) < logReportTimeout
 }
 
 // winner returns the replica with the longest known log.
@@ -179,7 +180,8 @@ func (l *liveLogs) winnerHasAllRecords() bool {
 	i := slices.IndexFunc(l.reported, func(r reportedReplica) bool { return r.broker == winner })
 	return i >= 0 && slices.ContainsFunc(l.reported, func(r reportedReplica) bool {
 		best := &l.reported[i].held
-		return r.held.complete && slices.Contains(l.p.LastKnownELR, r.broker) && (best.compare(&r.held) == 0 || best.extends(&r.held))
+		return r.held.complete && slices.Contains(l.p.LastKnownELR, r.broker) &&
+			(best.compare(&r.held) == 0 || best.extends(&r.held))
 	})
 }
 
@@ -252,7 +254,8 @@ func (e *Env) recoveryIn(img *fsm.Image, l *liveLogs) (time.Duration, bool) {
 }
 
 // isExpectedBack reports whether a missing replica will probably return: its broker was taken out of service on
-// purpose, or has the complete log in an offline directory. Unclean recovery waits for such a replica without a timeout.
+// purpose, or has the complete log in an offline directory.
+// Unclean recovery waits for such a replica without a timeout.
 func (e *Env) isExpectedBack(img *fsm.Image, p fsm.Partition, id int32) bool {
 	b, ok := img.Broker(id)
 	if !ok {
@@ -262,9 +265,9 @@ func (e *Env) isExpectedBack(img *fsm.Image, p fsm.Partition, id int32) bool {
 	return b.InControlledShutdown || b.HeldFenced() || running && slices.Contains(p.ELR, id)
 }
 
-// ElectLongestLogs holds the elections that compare logs and need no operator. The active controller runs it after every
-// inventory and at every tick while a partition has no leader. An election outside the ELR is a batch of its own, so that the history
-// of a partition shows its log end offsets. The reply is true if another run has more to do.
+// ElectLongestLogs holds the elections that compare logs and need no operator. The active controller runs it after
+// every inventory and at every tick while a partition has no leader. An election outside the ELR is a batch of its own,
+// so that the history of a partition shows its log end offsets. The reply is true if another run has more to do.
 //
 // The loop continues after the limit is reached, because it also rebuilds the timers. A partition that it skipped would
 // lose its timer and start to wait again.
@@ -299,14 +302,16 @@ func ElectLongestLogs(img *fsm.Image, env *Env) Decision[bool] {
 		}
 	}
 	if len(eligible) > 0 {
-		why := reason("logs_compared", "eligible replicas returned from a crash, and no other eligible replica has returned with a longer log")
+		why := reason("logs_compared",
+			"eligible replicas returned from a crash, and no other eligible replica has returned with a longer log")
 		clean := env.electSome(img, slices.Values(eligible), why, func(id fsm.PartitionID) election { return env.automatic(img, id.Topic) })
 		d.Batches, d.Reply = append(d.Batches, clean.Batches...), d.Reply || clean.Reply
 	}
 	return d
 }
 
-// chooseLongestLog sets the winner in c, and returns the reason for the election. It returns nil if none is allowed now.
+// chooseLongestLog sets the winner in c, and returns the reason for the election.
+// It returns nil if none is allowed now.
 func (e *Env) chooseLongestLog(img *fsm.Image, l *liveLogs, c *change) *metadatav1.Reason {
 	if next, ok := e.nextEligible(img, l); ok {
 		return l.electExtension(c, next.winner)
@@ -314,7 +319,8 @@ func (e *Env) chooseLongestLog(img *fsm.Image, l *liveLogs, c *change) *metadata
 	c.election, c.longestLog = electUnclean, l.recoveryWinner()
 	if e.automatic(img, l.id.Topic) == electUnclean && !l.onlyAddedByBalancer(img) {
 		c.longestLog = l.winner()
-		return reason("unclean_election_enabled", "no in-sync replica is available and unclean.leader.election.enable is true; %s", l)
+		return reason("unclean_election_enabled",
+			"no in-sync replica is available and unclean.leader.election.enable is true; %s", l)
 	}
 	if left, ok := e.recoveryIn(img, l); !ok || left > 0 {
 		return nil
@@ -322,9 +328,11 @@ func (e *Env) chooseLongestLog(img *fsm.Image, l *liveLogs, c *change) *metadata
 	// A shorter unclean.recovery.timeout.ms ends the wait early, and the election is then unclean.
 	if l.winnerHasAllRecords() && (len(l.missing()) == 0 || e.Now.Sub(l.wait.since) >= completeLogWait) {
 		if c.longestIsEligible = slices.Contains(l.p.LastKnownELR, c.longestLog); c.longestIsEligible {
-			return reason("complete_log", "all in-sync replicas failed, and broker %d has every committed record on disk; %s", c.longestLog, l)
+			return reason("complete_log", "all in-sync replicas failed, and broker %d has every committed record on disk; %s",
+				c.longestLog, l)
 		}
-		return reason("unclean_recovery", "all in-sync replicas failed, and broker %d has more records than their complete log; %s", c.longestLog, l)
+		return reason("unclean_recovery",
+			"all in-sync replicas failed, and broker %d has more records than their complete log; %s", c.longestLog, l)
 	}
 	if missing := l.missing(); len(missing) > 0 {
 		return reason("unclean_recovery", "brokers %v did not return within unclean.recovery.timeout.ms, and the other in-sync "+
@@ -333,8 +341,8 @@ func (e *Env) chooseLongestLog(img *fsm.Image, l *liveLogs, c *change) *metadata
 	return reason("unclean_recovery", "all in-sync replicas restarted and may have lost unflushed records; %s", l)
 }
 
-// addedByBalancer reports whether a move of the balancer adds a broker's replica. unclean.leader.election.enable does not
-// elect such a replica while no other is live. It may be empty, and without the move the partition would wait too.
+// addedByBalancer reports whether a move of the balancer adds a broker's replica. unclean.leader.election.enable does
+// not elect such a replica while no other is live. It may be empty, and without the move the partition would wait too.
 func addedByBalancer(img *fsm.Image, id fsm.PartitionID, p *fsm.Partition, broker int32) bool {
 	if img == nil || !slices.Contains(p.Adding, broker) {
 		return false

@@ -28,7 +28,8 @@ func ElectLeaders(img *fsm.Image, env *Env, req *controllerv1.ElectLeadersReques
 	case controllerv1.ElectionType_ELECTION_TYPE_UNSPECIFIED:
 		fallthrough
 	default:
-		return refuse[*controllerv1.ElectLeadersResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "election type %d is unknown", req.GetType())
+		return refuse[*controllerv1.ElectLeadersResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			"election type %d is unknown", req.GetType())
 	}
 	asked, all := req.GetPartitions(), len(req.GetPartitions()) == 0
 	if all {
@@ -45,7 +46,8 @@ func ElectLeaders(img *fsm.Image, env *Env, req *controllerv1.ElectLeadersReques
 		if all && err.GetCode() == controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED {
 			continue
 		}
-		reply.Partitions = append(reply.Partitions, &controllerv1.ElectLeaderResult{Topic: tp.GetTopic(), PartitionId: tp.GetPartitionId(), Error: err})
+		reply.Partitions = append(reply.Partitions,
+			&controllerv1.ElectLeaderResult{Topic: tp.GetTopic(), PartitionId: tp.GetPartitionId(), Error: err})
 		if rec != nil {
 			records = append(records, changeRecord(rec))
 		}
@@ -92,25 +94,30 @@ func candidatesFor(img *fsm.Image, kind election) []*controllerv1.TopicPartition
 func (e *Env) electOne(v *view, kind election, tp *controllerv1.TopicPartition) (*controllerv1.Error, *metadatav1.PartitionChange) {
 	topic, ok := v.img.TopicByName(tp.GetTopic())
 	if !ok {
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "there is no topic %.60q", tp.GetTopic()), nil
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "there is no topic %.60q",
+			tp.GetTopic()), nil
 	}
 	id := fsm.PartitionID{Topic: topic.ID(), Partition: tp.GetPartitionId()}
 	was, ok := v.partition(id)
 	if !ok {
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "topic %s has no partition %d", topic.Name(), tp.GetPartitionId()), nil
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "topic %s has no partition %d",
+			topic.Name(), tp.GetPartitionId()), nil
 	}
 	switch {
 	case kind == electPreferred && was.Leader == was.Replicas[0]:
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED, "the preferred replica %d is already the leader", was.Leader), nil
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED,
+			"the preferred replica %d is already the leader", was.Leader), nil
 	case kind == electUnclean && was.Leader != noLeader:
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED, "the partition already has a leader, broker %d", was.Leader), nil
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED,
+			"the partition already has a leader, broker %d", was.Leader), nil
 	}
 	c := e.change(v.img, id, was, active(v.img))
 	c.election = kind
 	if l := e.liveLogs(v.img, id, was); l != nil && kind == electUnclean {
 		if l.awaitsReports(e.Now) {
 			return itemError(controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED,
-				"brokers %v have not reported their logs of %s-%d yet; retry in a moment", l.unreported, topic.Name(), id.Partition), nil
+				"brokers %v have not reported their logs of %s-%d yet; retry in a moment",
+				l.unreported, topic.Name(), id.Partition), nil
 		}
 		c.longestLog = l.winner()
 	}
@@ -123,7 +130,8 @@ func (e *Env) electOne(v *view, kind election, tp *controllerv1.TopicPartition) 
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_PREFERRED_LEADER_NOT_AVAILABLE,
 			"the preferred leader %d is down or not in the ISR", was.Replicas[0]), nil
 	case rec == nil:
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE, "none of the replicas %v is up", was.Replicas), nil
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE,
+			"none of the replicas %v is up", was.Replicas), nil
 	}
 	v.changed[id] = after(was, rec)
 	return nil, rec

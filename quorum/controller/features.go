@@ -26,7 +26,8 @@ func UpdateFeatures(img *fsm.Image, env *Env, req *controllerv1.UpdateFeaturesRe
 	for _, update := range req.GetUpdates() {
 		err := env.checkUpdate(img, update)
 		if err == nil && seen[update.GetName()] {
-			err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "feature %.60s is updated twice", update.GetName())
+			err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "feature %.60s is updated twice",
+				update.GetName())
 		}
 		seen[update.GetName()] = true
 		failed = cmp.Or(failed, err)
@@ -37,7 +38,8 @@ func UpdateFeatures(img *fsm.Image, env *Env, req *controllerv1.UpdateFeaturesRe
 	}
 	if failed != nil {
 		for _, f := range reply.GetFeatures() { // a result without an error would look like a success
-			f.Error = cmp.Or(f.GetError(), itemError(failed.GetCode(), "the request includes an invalid update: %s", failed.GetMessage()))
+			f.Error = cmp.Or(f.GetError(),
+				itemError(failed.GetCode(), "the request includes an invalid update: %s", failed.GetMessage()))
 		}
 		return Decision[*controllerv1.UpdateFeaturesResponse]{Reply: reply}
 	}
@@ -74,7 +76,8 @@ func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate) *c
 		if level < now {
 			return itemError(invalid, "feature %s is at level %d; request a downgrade to set level %d", name, now, level)
 		}
-	case controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE, controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UNSAFE_DOWNGRADE:
+	case controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE,
+		controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UNSAFE_DOWNGRADE:
 		if level > now {
 			return itemError(invalid, "feature %s is at level %d; request an upgrade to set level %d", name, now, level)
 		}
@@ -114,7 +117,8 @@ func supports(features []fsm.Feature, name string, level int32) bool {
 func checkDowngrade(img *fsm.Image, name string, level int32) *controllerv1.Error {
 	if name == FeatureName && level < img.Level() {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION,
-			"%s cannot be downgraded from %d to %d: the nodes may have stored data that older builds cannot read", name, img.Level(), level)
+			"%s cannot be downgraded from %d to %d: the nodes may have stored data that older builds cannot read",
+			name, img.Level(), level)
 	}
 	return nil
 }
@@ -150,7 +154,8 @@ func (e *Env) obstacles(img *fsm.Image, name string, level int32) string {
 func (e *Env) unsupported(img *fsm.Image, name string, level int32) (list []string) {
 	for n := range img.Controllers() {
 		if (e.Voters == nil || len(e.votersWithID(n.ID)) > 0) && !supports(n.Features, name, level) {
-			list = append(list, fmt.Sprintf("quorum node %d runs %s (upgrade or replace it)", n.ID, describeBuild(n.Features, name, level)))
+			list = append(list, fmt.Sprintf("quorum node %d runs %s (upgrade or replace it)",
+				n.ID, describeBuild(n.Features, name, level)))
 		}
 	}
 	for b := range img.Brokers() {
@@ -191,7 +196,8 @@ func (e *Env) changingVoters(img *fsm.Image) (list []string) {
 		removed := target.DirectoryID.IsZero() && len(now) == 0
 		joined := len(now) == 1 && now[0].Directory == target.DirectoryID
 		if e.Voters != nil && !removed && !joined {
-			list = append(list, fmt.Sprintf("quorum node %d is being added, replaced or removed (see `skiff quorum status`)", target.ID))
+			list = append(list,
+				fmt.Sprintf("quorum node %d is being added, replaced or removed (see `skiff quorum status`)", target.ID))
 		}
 	}
 	return list

@@ -15,7 +15,8 @@ func TestWhoMustSupportAnUpgrade(t *testing.T) {
 	w := newWorld(t)
 	for id, features := range map[int32][]fsm.Feature{101: fsm.Supported(), 102: nil, 109: nil} {
 		commit(w, RegisterController(w.img, w.env, &metadatav1.ControllerRegistered{
-			NodeId: id, DirectoryId: fsm.UUID{byte(id)}.Bytes(), IncarnationId: fsm.UUID{1}.Bytes(), Features: fsm.FeaturesProto(features),
+			NodeId: id, DirectoryId: fsm.UUID{byte(id)}.Bytes(),
+			IncarnationId: fsm.UUID{1}.Bytes(), Features: fsm.FeaturesProto(features),
 			Listeners: []*metadatav1.Listener{{Name: "CONTROLLER", Host: "c", Port: 9093}},
 		}), nil)
 	}
@@ -23,7 +24,8 @@ func TestWhoMustSupportAnUpgrade(t *testing.T) {
 	check := func(voters []Voter, want string) {
 		t.Helper()
 		w.env.Voters = voters
-		if got := w.env.obstacles(w.img, FeatureName, fsm.NewestLevel); !strings.Contains(got, want) || want == "" && got != "" {
+		got := w.env.obstacles(w.img, FeatureName, fsm.NewestLevel)
+		if !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("voters %v: got %q, want %q", voters, got, want)
 		}
 	}
@@ -40,9 +42,13 @@ func TestWhoMustSupportAnUpgrade(t *testing.T) {
 
 func TestDryRunWarnsThatALevelIsForEver(t *testing.T) {
 	t.Cleanup(leveltest.MakeUpNextLevel())
-	up := &controllerv1.FeatureUpdate{Name: FeatureName, Level: fsm.NewestLevel, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE}
-	got := valuesOf(newWorld(t), UpdateFeatures, &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{up}})
-	if len(got) != 2 || got[0] != "feature skiff.version: level 4 -> level 5" || !strings.Contains(got[1], "cannot be downgraded") {
+	up := &controllerv1.FeatureUpdate{
+		Name: FeatureName, Level: fsm.NewestLevel, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE,
+	}
+	got := valuesOf(newWorld(t), UpdateFeatures,
+		&controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{up}})
+	if len(got) != 2 || got[0] != "feature skiff.version: level 4 -> level 5" ||
+		!strings.Contains(got[1], "cannot be downgraded") {
 		t.Errorf("got %q", got)
 	}
 }

@@ -94,7 +94,8 @@ func Heartbeat(img *fsm.Image, env *Env, req *controllerv1.SessionRequest) Decis
 		}}
 	}
 	d := env.heartbeat(img, b, req)
-	d.Reply.Sequence, d.Reply.IsCaughtUp, d.Reply.ControllerEpoch = req.GetSequence(), isCaughtUp(b, req), img.ControllerEpoch()
+	d.Reply.Sequence, d.Reply.IsCaughtUp, d.Reply.ControllerEpoch = req.GetSequence(), isCaughtUp(b,
+		req), img.ControllerEpoch()
 	d.Reply.MayBeReplaced = mayBeReplaced(img, b)
 	return d
 }
@@ -152,7 +153,8 @@ func (e *Env) nextState(img *fsm.Image, b *fsm.Broker, req *controllerv1.Session
 		return stateControlledShutdown
 	case now == stateUnfenced && req.GetWantShutDown():
 		return stateShutdownNow
-	case now == stateControlledShutdown && img.NumLedBy(b.ID) == 0 && e.handedOver(img, b.ID) && !e.redirectsProducers(img, b.ID):
+	case now == stateControlledShutdown && img.NumLedBy(b.ID) == 0 &&
+		e.handedOver(img, b.ID) && !e.redirectsProducers(img, b.ID):
 		return stateShutdownNow
 	}
 	return now

@@ -35,14 +35,18 @@ var heartbeatTable = []struct {
 	{"fenced, ready, behind", heartbeatInput{state: stateFenced, behind: true}, stateFenced},
 	{"fenced, not ready", heartbeatInput{state: stateFenced, wantFence: true}, stateFenced},
 	{"fenced while shutting down, ready", heartbeatInput{state: stateFenced, inShutdown: true}, stateFenced},
-	{"unfenced, wants both, leads", heartbeatInput{state: stateUnfenced, wantFence: true, wantStop: true, leads: true}, stateShutdownNow},
+	{"unfenced, wants both, leads", heartbeatInput{
+		state: stateUnfenced, wantFence: true, wantStop: true, leads: true,
+	}, stateShutdownNow},
 	{"unfenced, wants both", heartbeatInput{state: stateUnfenced, wantFence: true, wantStop: true}, stateShutdownNow},
 	{"unfenced, wants to be fenced", heartbeatInput{state: stateUnfenced, wantFence: true, leads: true}, stateFenced},
 	{"unfenced, wants to stop, leads", heartbeatInput{state: stateUnfenced, wantStop: true, leads: true}, stateControlledShutdown},
 	{"unfenced, wants to stop", heartbeatInput{state: stateUnfenced, wantStop: true}, stateShutdownNow},
 	{"unfenced, steady", heartbeatInput{state: stateUnfenced, leads: true}, stateUnfenced},
 	{"unfenced, behind", heartbeatInput{state: stateUnfenced, behind: true}, stateUnfenced},
-	{"shutting down, leads", heartbeatInput{state: stateControlledShutdown, leads: true, others: true, wantStop: true}, stateControlledShutdown},
+	{"shutting down, leads", heartbeatInput{
+		state: stateControlledShutdown, leads: true, others: true, wantStop: true,
+	}, stateControlledShutdown},
 	{"shutting down, handed over", heartbeatInput{state: stateControlledShutdown, others: true, wantStop: true}, stateShutdownNow},
 	{"shutting down, handed over, silent about it", heartbeatInput{state: stateControlledShutdown, others: true}, stateShutdownNow},
 	{"shutting down, others behind", heartbeatInput{state: stateControlledShutdown, wantStop: true}, stateControlledShutdown},
@@ -90,7 +94,8 @@ func checkNextState(t *testing.T, in heartbeatInput, want brokerState) {
 	if d.Reply.GetIsFenced() != fenced || d.Reply.GetShouldShutDown() != stop || d.Reply.GetIsCaughtUp() == in.behind {
 		t.Errorf("answer %v, want fenced %t, may stop %t, caught up %t", d.Reply, fenced, stop, !in.behind)
 	}
-	if !NeedsDecision(w.img, req) && (len(d.Batches) > 0 || d.Update != nil || want != in.state && want != stateShutdownNow) {
+	if !NeedsDecision(w.img, req) &&
+		(len(d.Batches) > 0 || d.Update != nil || want != in.state && want != stateShutdownNow) {
 		t.Errorf("NeedsDecision is false, and the decision is %v", d.Batches)
 	}
 }

@@ -18,11 +18,11 @@ const growthWait = 5 * time.Second
 
 var internalTopics = []string{fsm.OffsetsTopic, fsm.TransactionsTopic}
 
-// growInternalTopics adds replicas to the internal topics that were created with too few brokers, in every balance mode.
-// It deletes the topic's target once all partitions have reached it.
+// growInternalTopics adds replicas to the internal topics that were created with too few brokers, in every balance
+// mode. It deletes the topic's target once all partitions have reached it.
 //
-// min.insync.replicas needs no change. It is capped at the replicas that are not being added, so it rises for each partition
-// at the moment that the new replicas are in sync.
+// min.insync.replicas needs no change. It is capped at the replicas that are not being added, so it rises for each
+// partition at the moment that the new replicas are in sync.
 func (e *Env) growInternalTopics(s *survey) []*metadatav1.Batch {
 	for _, name := range internalTopics {
 		topic, exists := s.img.TopicByName(name)
@@ -61,7 +61,8 @@ func (g *replicaGrowth) decide() []*metadatav1.Batch {
 		}
 	}
 	if reached {
-		return env.endGrowth(g.img, name, reason("target_replicas_reached", "each partition of %s has %s", name, counted(g.target, "replica")))
+		return env.endGrowth(g.img, name,
+			reason("target_replicas_reached", "each partition of %s has %s", name, counted(g.target, "replica")))
 	}
 	for b := range g.img.Brokers() {
 		if b.Active() && b.AcceptsReplicas() && !g.isFull(b.ID) {
@@ -95,7 +96,8 @@ func (g *replicaGrowth) isFull(broker int32) bool {
 func (g *replicaGrowth) maybeDropStuck(id fsm.PartitionID, p *fsm.Partition) bool {
 	rest := slices.DeleteFunc(slices.Clone(p.Replicas), func(b int32) bool {
 		down := !g.brokers[b].active && g.unchangedFor(b) >= g.Settle
-		return !slices.Contains(p.ISR, b) && addedByBalancer(g.img, id, p, b) && (down || g.isFull(b) || !hasOnline(g.img, p, b))
+		return !slices.Contains(p.ISR, b) && addedByBalancer(g.img, id, p, b) &&
+			(down || g.isFull(b) || !hasOnline(g.img, p, b))
 	})
 	return len(rest) < len(p.Replicas) && g.maybeReassign(id.Partition, rest)
 }
@@ -109,8 +111,9 @@ func (g *replicaGrowth) maybeReassign(partition int32, to []int32) bool {
 	return refused == nil
 }
 
-// addReplicas starts the reassignment of one partition. It prefers a new rack, and then the broker with the fewest replicas
-// of the topic. It also rotates the list, because the first broker would otherwise stay the coordinator of all groups.
+// addReplicas starts the reassignment of one partition. It prefers a new rack, and then the broker with the fewest
+// replicas of the topic.
+// It also rotates the list, because the first broker would otherwise stay the coordinator of all groups.
 func (g *replicaGrowth) addReplicas(partition int32, replicas []int32) {
 	open := without(g.open, replicas...)
 	if allOf(open, func(id int32) bool { return g.unchangedFor(id) < growthWait }) {
@@ -131,11 +134,12 @@ func (g *replicaGrowth) addReplicas(partition int32, replicas []int32) {
 }
 
 func (e *Env) endGrowth(img *fsm.Image, topic string, why *metadatav1.Reason) []*metadatav1.Batch {
-	return e.batches(img, why, []*metadatav1.Record{configRecord(fsm.TopicResource(topic), topicconfig.TargetReplicas, "", false)})
+	return e.batches(img, why,
+		[]*metadatav1.Record{configRecord(fsm.TopicResource(topic), topicconfig.TargetReplicas, "", false)})
 }
 
-// endLoweredGrowth deletes the target of the topics from which an operator's reassignments take replicas. The controller would
-// otherwise add them again, and the second of two brokers could never be removed.
+// endLoweredGrowth deletes the target of the topics from which an operator's reassignments take replicas. The
+// controller would otherwise add them again, and the second of two brokers could never be removed.
 func (m *moving) endLoweredGrowth() (batches []*metadatav1.Batch) {
 	for _, name := range internalTopics {
 		topic, exists := m.img.TopicByName(name)
@@ -143,8 +147,10 @@ func (m *moving) endLoweredGrowth() (batches []*metadatav1.Batch) {
 			continue
 		}
 		for n, was := range topic.Partitions() {
-			if now, _ := m.partition(fsm.PartitionID{Topic: topic.ID(), Partition: n}); len(now.Replicas)-len(now.Removing) < len(was.Replicas)-len(was.Adding) {
-				batches = append(batches, m.env.endGrowth(m.img, name, reason("target_replicas_deleted", "an operator lowers the replication factor of %s", name))...)
+			now, _ := m.partition(fsm.PartitionID{Topic: topic.ID(), Partition: n})
+			if len(now.Replicas)-len(now.Removing) < len(was.Replicas)-len(was.Adding) {
+				batches = append(batches, m.env.endGrowth(m.img, name,
+					reason("target_replicas_deleted", "an operator lowers the replication factor of %s", name))...)
 				break
 			}
 		}
@@ -156,7 +162,8 @@ func (m *moving) endLoweredGrowth() (batches []*metadatav1.Batch) {
 func checkTargetReplicas(topic string, configs map[string]string) *controllerv1.Error {
 	if _, set := configs[topicconfig.TargetReplicas]; set && !slices.Contains(internalTopics, topic) {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG,
-			"%s is only for the topics %v; add replicas to %s with `skiff reassign plan --replication-factor 3`", topicconfig.TargetReplicas, internalTopics, topic)
+			"%s is only for the topics %v; add replicas to %s with `skiff reassign plan --replication-factor 3`",
+			topicconfig.TargetReplicas, internalTopics, topic)
 	}
 	return nil
 }

@@ -195,11 +195,13 @@ func (r *InventoryReport) Add(part []*controllerv1.ReplicaInventory) error {
 func replicaLogFromProto(p *controllerv1.ReplicaInventory) (replicaLog, error) {
 	topic, err := fsm.UUIDFromBytes(p.GetTopicId())
 	if err != nil || topic.IsZero() || p.GetPartitionId() < 0 {
-		return replicaLog{}, fmt.Errorf("invalid partition in the inventory: topic id of %d bytes, partition %d", len(p.GetTopicId()), p.GetPartitionId())
+		return replicaLog{}, fmt.Errorf("invalid partition in the inventory: topic id of %d bytes, partition %d",
+			len(p.GetTopicId()), p.GetPartitionId())
 	}
 	h := replicaLog{id: fsm.PartitionID{Topic: topic, Partition: p.GetPartitionId()}, lastLeaderEpoch: -1, greatestEpoch: -1, stray: p.GetStray(), movedTo: p.GetMovedTo()}
 	if slices.ContainsFunc(h.movedTo, func(id int32) bool { return id < 0 }) {
-		return replicaLog{}, fmt.Errorf("the reported replicas of %s-%d include a negative broker id: %v", topic, h.id.Partition, h.movedTo)
+		return replicaLog{}, fmt.Errorf("the reported replicas of %s-%d include a negative broker id: %v",
+			topic, h.id.Partition, h.movedTo)
 	}
 	if p.GetUnreadable() {
 		h.unreadable = true
@@ -207,9 +209,11 @@ func replicaLogFromProto(p *controllerv1.ReplicaInventory) (replicaLog, error) {
 	}
 	h.lastLeaderEpoch, h.start, h.end = p.GetLastLeaderEpoch(), p.GetLogStartOffset(), p.GetLogEndOffset()
 	if h.lastLeaderEpoch < -1 || h.start < 0 || h.end < h.start {
-		return replicaLog{}, fmt.Errorf("invalid log of %s-%d: start offset %d, end offset %d, leader epoch %d", topic, h.id.Partition, h.start, h.end, h.lastLeaderEpoch)
+		return replicaLog{}, fmt.Errorf("invalid log of %s-%d: start offset %d, end offset %d, leader epoch %d",
+			topic, h.id.Partition, h.start, h.end, h.lastLeaderEpoch)
 	}
-	h.greatestEpoch, h.complete, h.damaged = max(h.lastLeaderEpoch, p.GetGreatestLeaderEpoch()), p.GetComplete(), p.GetDamaged()
+	h.greatestEpoch, h.complete, h.damaged = max(h.lastLeaderEpoch,
+		p.GetGreatestLeaderEpoch()), p.GetComplete(), p.GetDamaged()
 	h.committed = logEnd{min(p.GetHighWatermarkEpoch(), h.lastLeaderEpoch), min(p.GetHighWatermark(), h.end)}
 	h.earlierEpochs = slices.Clone(p.GetEarlierEpochs()[:min(len(p.GetEarlierEpochs()), maxReportEpochs)])
 	return h, nil
@@ -225,7 +229,8 @@ func (h *replicaLog) extends(o *replicaLog) bool {
 		return e.GetLeaderEpoch() == o.lastLeaderEpoch && e.GetEndOffset() >= o.end
 	}
 	return h.end > o.end &&
-		(o.start == o.end || h.start >= o.end || h.lastLeaderEpoch == o.lastLeaderEpoch || slices.ContainsFunc(h.earlierEpochs, covers))
+		(o.start == o.end || h.start >= o.end || h.lastLeaderEpoch == o.lastLeaderEpoch ||
+			slices.ContainsFunc(h.earlierEpochs, covers))
 }
 
 // Seal sorts the report and keeps one log per partition: the assigned replica, or else the most recent stray. That is
@@ -276,17 +281,21 @@ func ReportInventory(img *fsm.Image, env *Env, r *InventoryReport) Decision[*con
 	}
 	if r.offset <= b.Epoch {
 		return refuse[*controllerv1.ReportInventoryResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			"the inventory of broker %d is older than its registration at metadata offset %d; it must send a new one", b.ID, b.Epoch)
+			"the inventory of broker %d is older than its registration at metadata offset %d; it must send a new one",
+			b.ID, b.Epoch)
 	}
 	if r.offset <= env.Inventories.claimed {
 		return refuse[*controllerv1.ReportInventoryResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			"the inventory of broker %d is older than the controller failover at metadata offset %d; it must send a new one", b.ID, env.Inventories.claimed)
+			"the inventory of broker %d is older than the controller failover at metadata offset %d; it must send a new one",
+			b.ID, env.Inventories.claimed)
 	}
 	late, moved := lateReports(img, r), env.movedSince(img, r)
 	return Decision[*controllerv1.ReportInventoryResponse]{
 		Batches: append(
-			env.batches(img, reason("late_inventory", "broker %d reported its logs after leaders were elected without it", b.ID), late),
-			env.batches(img, reason("replicas_rejoined", "broker %d reported the reassignment of %s after the restored snapshot", b.ID, counted(len(moved), "partition")), moved)...),
+			env.batches(img,
+				reason("late_inventory", "broker %d reported its logs after leaders were elected without it", b.ID), late),
+			env.batches(img, reason("replicas_rejoined", "broker %d reported the reassignment of %s after the restored snapshot",
+				b.ID, counted(len(moved), "partition")), moved)...),
 		Reply:  &controllerv1.ReportInventoryResponse{Replicas: int32(r.Len())}, //nolint:gosec // maxReportReplicas bounds it
 		Update: func(s *SoftState) { s.Inventories.Report(r.pruned(img)) },
 	}

@@ -29,7 +29,10 @@ func (e *Env) leave(img *fsm.Image, gone []int32, lost *logLoss) iter.Seq[*metad
 }
 
 func (e *Env) departure(img *fsm.Image, gone []int32, lost *logLoss, i int) *departure {
-	return &departure{env: e, img: img, broker: gone[i], before: gone[:i], gone: gone, lost: lost, decided: map[topicRules]map[fsm.PartitionState]*metadatav1.PartitionChange{}}
+	return &departure{
+		env: e, img: img, broker: gone[i], before: gone[:i], gone: gone, lost: lost,
+		decided: map[topicRules]map[fsm.PartitionState]*metadatav1.PartitionChange{},
+	}
 }
 
 // records yields the partition changes. It returns false if the caller stopped the iteration.
@@ -58,8 +61,8 @@ func (e *Env) leaveISR(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, gone
 	return c
 }
 
-// recallsConsumers reports whether consumers may be reading from an ISR member that is gone. A stopped follower cannot send
-// them back to the leader, and franz-go would keep dialing it for 30 minutes. A new leader epoch moves it.
+// recallsConsumers reports whether consumers may be reading from an ISR member that is gone. A stopped follower cannot
+// send them back to the leader, and franz-go would keep dialing it for 30 minutes. A new leader epoch moves it.
 //
 // Leaders redirect no consumer of an internal topic, because a new leader epoch makes its coordinator load again.
 func recallsConsumers(img *fsm.Image, topic fsm.UUID, isr, gone []int32) bool {

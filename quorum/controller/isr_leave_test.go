@@ -51,7 +51,8 @@ func (h *moves) createAlike(t *rapid.T, name string) {
 		topic.Assignments = append(topic.Assignments, &controllerv1.ReplicaAssignment{PartitionId: i, BrokerIds: replicas})
 		h.logs[fmt.Sprintf("%s-%d", name, i)] = &replicaLogs{end: map[int32]int{}, target: replicas}
 	}
-	commit(h.world, CreateTopics(h.img, h.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
+	commit(h.world,
+		CreateTopics(h.img, h.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
 }
 
 func (h *moves) unclean(t *rapid.T) {

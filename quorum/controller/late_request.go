@@ -53,8 +53,10 @@ func (e *Env) checkForwarder(img *fsm.Image, by *controllerv1.ForwardingBroker) 
 	b, ok := img.Broker(by.GetBrokerId())
 	switch {
 	case !ok:
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED, "broker %d is not registered, so it may not send this request", by.GetBrokerId())
-	case by.BrokerEpoch != nil && by.GetBrokerEpoch() != b.Epoch, by.GetMetadataOffset() < max(b.Epoch, e.Liveness.lastFencing(b.ID)):
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED,
+			"broker %d is not registered, so it may not send this request", by.GetBrokerId())
+	case by.BrokerEpoch != nil && by.GetBrokerEpoch() != b.Epoch,
+		by.GetMetadataOffset() < max(b.Epoch, e.Liveness.lastFencing(b.ID)):
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_REQUEST_LATE,
 			"the request may be outdated, because broker %d was fenced after receiving it; nothing was changed, send it again", b.ID)
 	}

@@ -29,13 +29,15 @@ func TestALateRequestIsRefused(t *testing.T) {
 		t.Fatalf("a request in time is refused: %s", c)
 	}
 	b, _ := w.img.Broker(2)
-	commit(w, HoldBroker(w.img, w.env, &controllerv1.HoldBrokerRequest{BrokerId: 2, Hold: metadatav1.BrokerHold_BROKER_HOLD_FENCED}), nil)
+	commit(w, HoldBroker(w.img, w.env,
+		&controllerv1.HoldBrokerRequest{BrokerId: 2, Hold: metadatav1.BrokerHold_BROKER_HOLD_FENCED}), nil)
 	for _, next := range []func(){
 		func() {},
 		func() { w.liveness.Reset(w.img, w.env.Now) }, // another controller
 		func() {
 			commit(w, HoldBroker(w.img, w.env, &controllerv1.HoldBrokerRequest{BrokerId: 2}), nil)
-			commit(w, Heartbeat(w.img, w.env, &controllerv1.SessionRequest{BrokerId: 2, BrokerEpoch: b.Epoch, MetadataOffset: w.img.AppliedOffset()}), nil)
+			commit(w, Heartbeat(w.img, w.env,
+				&controllerv1.SessionRequest{BrokerId: 2, BrokerEpoch: b.Epoch, MetadataOffset: w.img.AppliedOffset()}), nil)
 		},
 	} {
 		next()
@@ -71,7 +73,8 @@ func TestARequestMeansTheTopicThatItsBrokerKnew(t *testing.T) {
 		t.Fatalf("the wrapper refused an unknown topic: %v", d.Refused)
 	}
 	commit(w, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: topics}), nil)
-	if d := remove(w.img, w.env, req); d.Refused == nil || d.Refused.Code != controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION {
+	d := remove(w.img, w.env, req)
+	if d.Refused == nil || d.Refused.Code != controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION {
 		t.Fatalf("the new topic is deleted by a request that means the old one: %v", d.Reply)
 	}
 }

@@ -52,7 +52,8 @@ type Liveness struct {
 	// applied holds the metadata offset in each broker's last heartbeat, also after its session has ended. appliedBefore
 	// holds that value from before the broker's last restart. See [Liveness.fencedAfter].
 	applied, appliedBefore map[int32]int64
-	// crashed holds the brokers that have recently restarted after a crash, with the time of their first unfencing or zero.
+	// crashed holds the brokers that have recently restarted after a crash, with the time of their first unfencing or
+	// zero.
 	crashed map[int32]time.Time
 	// takeovers and refused record conflicts over broker ids; see registration.go.
 	takeovers map[int32]takeover
@@ -164,8 +165,8 @@ func (l *Liveness) lastFencing(id int32) int64 {
 	return unknownOffset
 }
 
-// fencedAfter reports whether a broker was fenced after the last heartbeats that the restarted brokers sent before their
-// restarts. It returns false if this controller has not seen those heartbeats.
+// fencedAfter reports whether a broker was fenced after the last heartbeats that the restarted brokers sent before
+// their restarts. It returns false if this controller has not seen those heartbeats.
 func (l *Liveness) fencedAfter(id int32, restarted []int32) bool {
 	for _, other := range restarted {
 		if offset, ok := l.appliedBefore[other]; !ok || offset >= l.lastFencing(id) {
@@ -212,8 +213,8 @@ func (l *Liveness) silence(b *fsm.Broker, now time.Time) silence {
 }
 
 // manySilent reports whether more than max(1, a third) of the brokers are silent, or all. The fault may then be near
-// the controller, while the brokers still serve their clients. Fenced brokers count as silent: during a rolling restart,
-// one more fencing would take partitions below min.insync.replicas.
+// the controller, while the brokers still serve their clients. Fenced brokers count as silent: during a rolling
+// restart, one more fencing would take partitions below min.insync.replicas.
 func (l *Liveness) manySilent(img *fsm.Image, now time.Time) bool {
 	brokers, silent := 0, 0
 	for b := range img.Brokers() {

@@ -69,8 +69,12 @@ type replicaLogs struct {
 
 func (h *moves) create(t *rapid.T, name string) {
 	replicas := rapid.SliceOfNDistinct(rapid.Int32Range(1, 5), 1, 3, rapid.ID[int32]).Draw(t, "replicas")
-	topic := &controllerv1.CreatableTopic{Name: name, NumPartitions: -1, ReplicationFactor: -1, Assignments: []*controllerv1.ReplicaAssignment{{BrokerIds: replicas}}}
-	commit(h.world, CreateTopics(h.img, h.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
+	topic := &controllerv1.CreatableTopic{
+		Name: name, NumPartitions: -1, ReplicationFactor: -1,
+		Assignments: []*controllerv1.ReplicaAssignment{{BrokerIds: replicas}},
+	}
+	commit(h.world,
+		CreateTopics(h.img, h.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
 	h.logs[name+"-0"] = &replicaLogs{end: map[int32]int{}, target: replicas}
 }
 
@@ -117,11 +121,15 @@ func (l *replicaLogs) acknowledge(p fsm.Partition, minISR int) {
 // alterISR proposes an ISR as the leader would.
 func (h *moves) alterISR(name string, index int32, p fsm.Partition, isr []int32) {
 	leader, _ := h.img.Broker(p.Leader)
-	item := &controllerv1.AlterPartition{TopicId: h.topicID(name), PartitionId: index, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch}
+	item := &controllerv1.AlterPartition{
+		TopicId: h.topicID(name), PartitionId: index, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch,
+	}
 	for _, id := range isr {
 		item.NewIsr = append(item.NewIsr, &controllerv1.ISRMember{BrokerId: id, BrokerEpoch: -1})
 	}
-	req := &controllerv1.AlterPartitionsRequest{BrokerId: leader.ID, BrokerEpoch: leader.Epoch, Partitions: []*controllerv1.AlterPartition{item}}
+	req := &controllerv1.AlterPartitionsRequest{
+		BrokerId: leader.ID, BrokerEpoch: leader.Epoch, Partitions: []*controllerv1.AlterPartition{item},
+	}
 	commit(h.world, AlterPartitions(h.img, h.env, req), nil)
 }
 
@@ -150,7 +158,9 @@ func (h *moves) shrink(t *rapid.T) {
 func (h *moves) reassign(t *rapid.T) {
 	name, index, _, l := h.draw(t)
 	target := rapid.SliceOfNDistinct(rapid.Int32Range(1, 5), 1, 4, rapid.ID[int32]).Draw(t, "target")
-	req := &controllerv1.AlterReassignmentsRequest{Partitions: []*controllerv1.Reassignment{{Topic: name, PartitionId: index, Replicas: &metadatav1.BrokerIDs{Ids: target}}}}
+	req := &controllerv1.AlterReassignmentsRequest{Partitions: []*controllerv1.Reassignment{
+		{Topic: name, PartitionId: index, Replicas: &metadatav1.BrokerIDs{Ids: target}},
+	}}
 	d := mutate(h.world, AlterReassignments, req)
 	if d.Refused != nil || d.Reply.GetPartitions()[0].GetError() != nil {
 		t.Fatalf("every broker is registered: %v, %v", d.Refused, d.Reply)
@@ -164,7 +174,8 @@ func (h *moves) cancel(t *rapid.T) {
 	req := &controllerv1.AlterReassignmentsRequest{Partitions: []*controllerv1.Reassignment{{Topic: name, PartitionId: index}}}
 	d := mutate(h.world, AlterReassignments, req)
 	err := d.Reply.GetPartitions()[0].GetError()
-	if running := len(p.Adding)+len(p.Removing) > 0; running != (err.GetCode() != controllerv1.ErrorCode_ERROR_CODE_NO_REASSIGNMENT_IN_PROGRESS) {
+	running := len(p.Adding)+len(p.Removing) > 0
+	if running != (err.GetCode() != controllerv1.ErrorCode_ERROR_CODE_NO_REASSIGNMENT_IN_PROGRESS) {
 		t.Fatalf("%v, cancelled: %v", p, err)
 	}
 	if err == nil {
@@ -205,7 +216,10 @@ func (h *moves) comeBack(t *rapid.T) {
 
 func (h *moves) elect(t *rapid.T) {
 	name, index, _, _ := h.draw(t)
-	req := &controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_PREFERRED, Partitions: []*controllerv1.TopicPartition{{Topic: name, PartitionId: index}}}
+	req := &controllerv1.ElectLeadersRequest{
+		Type:       controllerv1.ElectionType_ELECTION_TYPE_PREFERRED,
+		Partitions: []*controllerv1.TopicPartition{{Topic: name, PartitionId: index}},
+	}
 	commit(h.world, mutate(h.world, ElectLeaders, req), nil)
 }
 
@@ -216,9 +230,10 @@ func (h *moves) minISR(t *rapid.T) {
 
 // configure sets one key of a topic.
 func (h *moves) configure(name, key, value string) {
-	req := &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{Type: 2, Name: name, Changes: []*controllerv1.ConfigChange{{
-		Key: key, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String(value),
-	}}}}}
+	req := &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{Type: 2,
+		Name: name, Changes: []*controllerv1.ConfigChange{{
+			Key: key, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String(value),
+		}}}}}
 	commit(h.world, mutate(h.world, AlterConfigs, req), nil)
 }
 
@@ -265,7 +280,8 @@ func (l *replicaLogs) follow(t *rapid.T, key string, p fsm.Partition) {
 	}
 	if l.end[p.Leader] < l.high {
 		if !p.Recovering {
-			t.Fatalf("I17: %s elected broker %d cleanly, which has %d of %d acknowledged records: was %v, is %v", key, p.Leader, l.end[p.Leader], l.high, l.was, p)
+			t.Fatalf("I17: %s elected broker %d cleanly, which has %d of %d acknowledged records: was %v, is %v",
+				key, p.Leader, l.end[p.Leader], l.high, l.was, p)
 		}
 		l.high = l.end[p.Leader] // an unclean election loses the rest
 	}

@@ -180,12 +180,14 @@ func (m *recoveryModel) elect(forced bool) {
 
 func (m *recoveryModel) checkElection(id fsm.PartitionID, was, p fsm.Partition, winner int32, against []int32) {
 	m.elected++
-	if p.Leader != winner || !slices.Equal(p.ISR, []int32{winner}) || p.AwaitingInventory || p.Recovering != (len(against) > 0) {
+	if p.Leader != winner || !slices.Equal(p.ISR, []int32{winner}) ||
+		p.AwaitingInventory || p.Recovering != (len(against) > 0) {
 		m.t.Fatalf("%v: want leader %d against %v, got %v", id, winner, against, p)
 	}
 	for _, r := range p.Replicas {
 		if l, _ := m.log(r, id); p.LeaderEpoch <= l.epoch || p.LeaderEpoch <= was.LeaderEpoch {
-			m.t.Fatalf("I9: %v has leader epoch %d after %d, and broker %d reported %d", id, p.LeaderEpoch, was.LeaderEpoch, r, l.epoch)
+			m.t.Fatalf("I9: %v has leader epoch %d after %d, and broker %d reported %d",
+				id, p.LeaderEpoch, was.LeaderEpoch, r, l.epoch)
 		}
 	}
 	e, recorded := m.img.RecoveryElection(id)
@@ -199,7 +201,8 @@ func (m *recoveryModel) checkElection(id fsm.PartitionID, was, p fsm.Partition, 
 	}
 	m.lossy++
 	l, _ := m.log(winner, id)
-	if e.Leader != winner || e.LeaderEpoch != p.LeaderEpoch || e.LogEndOffset != l.end || e.LastLeaderEpoch != l.epoch || !slices.Equal(e.Missing, against) {
+	if e.Leader != winner || e.LeaderEpoch != p.LeaderEpoch || e.LogEndOffset != l.end ||
+		e.LastLeaderEpoch != l.epoch || !slices.Equal(e.Missing, against) {
 		m.t.Fatalf("%v: election %v, want leader %d with %v against %v", id, e, winner, l, against)
 	}
 	m.late[id] = map[int32]modelLog{}
@@ -230,7 +233,10 @@ func (m *recoveryModel) report(broker int32) {
 	r := NewInventoryReport(broker, b.Epoch, m.img.NextOffset())
 	old, logs := m.img, maps.Clone(m.logs[broker])
 	for id, l := range logs {
-		part := &controllerv1.ReplicaInventory{TopicId: id.Topic.Bytes(), PartitionId: id.Partition, LastLeaderEpoch: l.epoch, LogEndOffset: l.end, Unreadable: l.unreadable, MovedTo: m.moved[id]}
+		part := &controllerv1.ReplicaInventory{
+			TopicId: id.Topic.Bytes(), PartitionId: id.Partition, LastLeaderEpoch: l.epoch,
+			LogEndOffset: l.end, Unreadable: l.unreadable, MovedTo: m.moved[id],
+		}
 		if p, _ := old.Partition(id); !slices.Contains(p.Replicas, broker) {
 			part.Stray, l.stray = &controllerv1.StrayReplica{}, true
 			logs[id] = l
@@ -316,7 +322,8 @@ func (m *recoveryModel) beat(broker int32, customize func(*controllerv1.SessionR
 // restoreCluster restores the cluster. Most brokers register immediately.
 func (m *recoveryModel) restoreCluster(pick func(int) int) {
 	m.restores++
-	img, err := fsm.StartLineage(m.img, fsm.LineageParams{ClusterID: m.img.ClusterID(), UUID: fsm.UUID{0xaa, 3, 15: m.restores}})
+	img, err := fsm.StartLineage(m.img,
+		fsm.LineageParams{ClusterID: m.img.ClusterID(), UUID: fsm.UUID{0xaa, 3, 15: m.restores}})
 	if err != nil {
 		m.t.Fatalf("%v", err)
 	}
@@ -359,7 +366,9 @@ func TestElectionsFromInventoriesLikeTheModel(t *testing.T) {
 			m.register(b, false)
 			m.beat(b, func(*controllerv1.SessionRequest) {})
 		}
-		create := &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "t", NumPartitions: 3, ReplicationFactor: int32(1 + pick(modelBrokers-1))}}}
+		create := &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{
+			{Name: "t", NumPartitions: 3, ReplicationFactor: int32(1 + pick(modelBrokers-1))},
+		}}
 		commit(m.world, CreateTopics(m.img, m.env, create), nil)
 		m.restoreCluster(pick)
 		for range rapid.IntRange(10, 80).Draw(t, "steps") {

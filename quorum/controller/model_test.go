@@ -402,7 +402,9 @@ func (h *history) alter(t *rapid.T) {
 		item.NewIsr = append(item.NewIsr, &controllerv1.ISRMember{BrokerId: id, BrokerEpoch: -1})
 		legal = legal && h.model.mayLead(id)
 	}
-	req := &controllerv1.AlterPartitionsRequest{BrokerId: leader.ID, BrokerEpoch: leader.Epoch, Partitions: []*controllerv1.AlterPartition{item}}
+	req := &controllerv1.AlterPartitionsRequest{
+		BrokerId: leader.ID, BrokerEpoch: leader.Epoch, Partitions: []*controllerv1.AlterPartition{item},
+	}
 	d := AlterPartitions(h.img, h.env, req)
 	h.must(d.Refused)
 	if got := d.Reply.GetPartitions()[0].GetError() == nil; got != legal {
@@ -435,7 +437,8 @@ func (h *history) elect(t *rapid.T) {
 	switch {
 	case kind == controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN && p.leader == -1:
 		p.elect(&h.model, p.isr, true)
-	case kind == controllerv1.ElectionType_ELECTION_TYPE_PREFERRED && slices.Contains(p.isr, first) && h.model.mayLead(first):
+	case kind == controllerv1.ElectionType_ELECTION_TYPE_PREFERRED &&
+		slices.Contains(p.isr, first) && h.model.mayLead(first):
 		before, leader := p.String(), p.leader
 		p.leader = first
 		p.bump(before, leader)
@@ -452,7 +455,8 @@ func (h *history) reportLogs(t *rapid.T, name string) {
 	for b := range h.img.Brokers() {
 		h.model.logEnds[b.ID] = rapid.Int64Range(0, 3).Draw(t, "log end")
 		r := NewInventoryReport(b.ID, b.Epoch, h.img.NextOffset())
-		if err := r.Add([]*controllerv1.ReplicaInventory{{TopicId: topic.ID().Bytes(), LogEndOffset: h.model.logEnds[b.ID]}}); err != nil {
+		err := r.Add([]*controllerv1.ReplicaInventory{{TopicId: topic.ID().Bytes(), LogEndOffset: h.model.logEnds[b.ID]}})
+		if err != nil {
 			t.Fatal(err)
 		}
 		commit(h.world, ReportInventory(h.img, h.env, r), nil)
@@ -463,11 +467,13 @@ func (h *history) reportLogs(t *rapid.T, name string) {
 func (h *history) compare(t *rapid.T) {
 	var want, got []string
 	for name, p := range h.model.parts {
-		want = append(want, fmt.Sprint(name, p.replicas, p.isr, p.elr, p.lastKnown, p.leader, p.leaderEpoch, p.partEpoch, p.recovering))
+		want = append(want,
+			fmt.Sprint(name, p.replicas, p.isr, p.elr, p.lastKnown, p.leader, p.leaderEpoch, p.partEpoch, p.recovering))
 	}
 	for topic := range h.img.Topics() {
 		p, _ := topic.Partition(0)
-		got = append(got, fmt.Sprint(topic.Name(), p.Replicas, p.ISR, p.ELR, p.LastKnownELR, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Recovering))
+		got = append(got, fmt.Sprint(topic.Name(), p.Replicas, p.ISR, p.ELR,
+			p.LastKnownELR, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Recovering))
 	}
 	for id, m := range h.model.brokers {
 		want = append(want, fmt.Sprint("broker ", id, m.up, m.stopping))

@@ -118,7 +118,8 @@ func (m *mutationMeter) charge(n int) *controllerv1.Error {
 	if m.bucket.credits < 0 && !(m.lenient && m.used) {
 		m.wait = m.untilPaid()
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_THROTTLING_QUOTA_EXCEEDED,
-			"the controller_mutation_rate quota of %v partitions per second is exceeded; retry this topic after %d ms", m.rate, m.wait.Milliseconds())
+			"the controller_mutation_rate quota of %v partitions per second is exceeded; retry this topic after %d ms",
+			m.rate, m.wait.Milliseconds())
 	}
 	m.bucket.credits -= float64(n)
 	m.used = true

@@ -41,7 +41,8 @@ type change struct {
 	election   election
 	// longestLog is the live replica with the longest log, or noLeader if the logs have not been compared.
 	longestLog int32
-	// longestIsEligible is true if that replica has proved that it has every committed record. It then counts as in the ELR.
+	// longestIsEligible is true if that replica has proved that it has every committed record.
+	// It then counts as in the ELR.
 	longestIsEligible bool
 	// recall raises the leader epoch even if the leader stays; see recallsConsumers.
 	recall bool
@@ -105,7 +106,8 @@ func (c *change) record() *metadatav1.PartitionChange {
 }
 
 func hasChanges(rec *metadatav1.PartitionChange) bool {
-	return rec.Leader != nil || rec.Isr != nil || rec.Replicas != nil || rec.AddingReplicas != nil || rec.RemovingReplicas != nil ||
+	return rec.Leader != nil || rec.Isr != nil || rec.Replicas != nil ||
+		rec.AddingReplicas != nil || rec.RemovingReplicas != nil ||
 		rec.EligibleLeaderReplicas != nil || rec.LastKnownElr != nil || rec.Recovering != nil || rec.Directories != nil
 }
 
@@ -197,7 +199,8 @@ const (
 //  2. The only replica, if it is in the last known ELR. This is unclean.
 //  3. With electUnclean, the live replica with the longest log.
 //
-// A clean election compares logs only after a crash (elect_crashed.go), because every candidate has all committed records.
+// A clean election compares logs only after a crash (elect_crashed.go), because every candidate has all committed
+// records.
 //
 // With replicas [1 2 3], when leader 1 is fenced:
 //
@@ -235,7 +238,8 @@ func (c *change) electAmong(elr, lastKnown []int32) (int32, elected) {
 		return c.longestLog, uncleanly
 	}
 	// With several live replicas, the partition stays leaderless until ElectLongestLogs has their reports.
-	if live := slices.DeleteFunc(slices.Clone(c.replicas), func(id int32) bool { return !c.mayLead(id) }); len(live) == 1 &&
+	live := slices.DeleteFunc(slices.Clone(c.replicas), func(id int32) bool { return !c.mayLead(id) })
+	if len(live) == 1 &&
 		!addedByBalancer(c.img, c.id, &c.was, live[0]) {
 		return live[0], uncleanly
 	}

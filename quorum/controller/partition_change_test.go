@@ -102,7 +102,8 @@ func TestAllMembersBecomeEligibleWhenAWholeISRGoes(t *testing.T) {
 		c := newChange(fooZero, row.was, allBut(1, 2, 3))
 		c.isr, c.minISR = nil, 1
 		now := c.after()
-		if len(now.ISR) > 0 || len(now.ELR) != len(row.was.ISR) || !slices.Equal(now.LastKnownELR, row.want) || now.Leader != noLeader {
+		if len(now.ISR) > 0 || len(now.ELR) != len(row.was.ISR) ||
+			!slices.Equal(now.LastKnownELR, row.want) || now.Leader != noLeader {
 			t.Errorf("%+v becomes %+v; want its ISR as the ELR, the last known ELR %v and no leader", row.was, now, row.want)
 		}
 	}
@@ -150,7 +151,8 @@ func TestALeaderThatWasMovedAwayNeverStays(t *testing.T) {
 	was := fsm.Partition{Replicas: []int32{2, 3, 1}, ISR: []int32{1, 2}, Leader: 1, Adding: []int32{3}, Removing: []int32{1}}
 	c := newChange(fooZero, was, allBut(2, 3))
 	c.isr = []int32{1, 2, 3}
-	if now := c.after(); now.Leader != noLeader || !slices.Equal(now.Replicas, []int32{2, 3}) || !slices.Equal(now.ISR, []int32{2, 3}) || len(now.Adding)+len(now.Removing) > 0 {
+	if now := c.after(); now.Leader != noLeader || !slices.Equal(now.Replicas, []int32{2, 3}) ||
+		!slices.Equal(now.ISR, []int32{2, 3}) || len(now.Adding)+len(now.Removing) > 0 {
 		t.Errorf("%+v", now)
 	}
 }

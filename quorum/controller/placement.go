@@ -116,8 +116,8 @@ func newPlacer(img *fsm.Image, rnd *rand.Rand) *placer {
 	return p
 }
 
-// otherAcceptsWrites reports whether an active broker accepts new replicas and can write. Brokers that cannot write then
-// come last, like fenced ones.
+// otherAcceptsWrites reports whether an active broker accepts new replicas and can write. Brokers that cannot write
+// then come last, like fenced ones.
 func otherAcceptsWrites(img *fsm.Image) bool {
 	for b := range img.Brokers() {
 		if b.Active() && b.AcceptsReplicas() && !b.Unwritable(fsm.UnassignedDirectory) {
@@ -161,7 +161,8 @@ func (p *placer) check(replicationFactor int) error {
 	case p.unfenced == 0:
 		return fmt.Errorf("all %d usable brokers are fenced; see `skiff broker list`", p.usable)
 	case replicationFactor > p.usable:
-		return fmt.Errorf("replication factor %d is larger than the number of usable brokers (%d)", replicationFactor, p.usable)
+		return fmt.Errorf("replication factor %d is larger than the number of usable brokers (%d)",
+			replicationFactor, p.usable)
 	}
 	return nil
 }

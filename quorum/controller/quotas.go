@@ -100,7 +100,8 @@ func checkAddress(img *fsm.Image, entity fsm.QuotaEntity) *controllerv1.Error {
 	}
 	_, exists := img.Quota(entity, fsm.ConnectionCreationRate)
 	if names := fsm.QuotaAddressNames(address); !exists && !slices.Contains(names, entity.IP.Name) {
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "write the IP address %.60q as %s", entity.IP.Name, names[0])
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "write the IP address %.60q as %s",
+			entity.IP.Name, names[0])
 	}
 	return nil
 }
@@ -114,7 +115,8 @@ func checkQuota(entity fsm.QuotaEntity, change *controllerv1.QuotaChange) (*floa
 	}
 	key, ok := keys[change.GetKey()]
 	if !ok {
-		return nil, itemError(invalid, "unknown quota %.60q for %s; expected one of %v", change.GetKey(), entity, slices.Sorted(maps.Keys(keys)))
+		return nil, itemError(invalid, "unknown quota %.60q for %s; expected one of %v",
+			change.GetKey(), entity, slices.Sorted(maps.Keys(keys)))
 	}
 	if change.Value == nil {
 		return nil, nil

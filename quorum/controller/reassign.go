@@ -69,7 +69,8 @@ func (m *moving) reason() *metadatav1.Reason {
 func (m *moving) move(item *controllerv1.Reassignment) (*metadatav1.PartitionChange, *controllerv1.Error) {
 	topic, ok := m.img.TopicByName(item.GetTopic())
 	if !ok {
-		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "there is no topic %.60q", item.GetTopic())
+		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "there is no topic %.60q",
+			item.GetTopic())
 	}
 	id := fsm.PartitionID{Topic: topic.ID(), Partition: item.GetPartitionId()}
 	was, ok := m.partition(id)
@@ -159,7 +160,8 @@ func (m *moving) checkTarget(was fsm.Partition, target []int32) *controllerv1.Er
 // The original order is not stored. Cancelling [1 2 3] -> [2 3 4] leaves [2 3 1], so the preferred leader is now 2.
 func (m *moving) cancel(c *change) *controllerv1.Error {
 	if len(c.was.Adding) == 0 && len(c.was.Removing) == 0 {
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_NO_REASSIGNMENT_IN_PROGRESS, "the partition is not being reassigned")
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_NO_REASSIGNMENT_IN_PROGRESS,
+			"the partition is not being reassigned")
 	}
 	c.election = m.env.automatic(m.img, c.id.Topic)
 	c.isr, c.replicas = without(c.was.ISR, c.was.Adding...), without(c.was.Replicas, c.was.Adding...)
@@ -195,7 +197,8 @@ func (c *change) whyNotCancel() string {
 	case c.election == electUnclean:
 		return ""
 	case len(c.isr) == 0:
-		return fmt.Sprintf("none of the original replicas %v is in the ISR %v, and unclean.leader.election.enable is false", c.replicas, c.was.ISR)
+		return fmt.Sprintf("none of the original replicas %v is in the ISR %v, and unclean.leader.election.enable is false",
+			c.replicas, c.was.ISR)
 	case len(staying) < len(complete) && !c.enough(staying):
 		return fmt.Sprintf("it would drop the replicas %v, which have all acknowledged records, and leave only %v; min.insync.replicas is %d",
 			without(complete, staying...), staying, c.minISR)

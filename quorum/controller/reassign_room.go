@@ -109,7 +109,8 @@ func (r room) admit(id fsm.PartitionID, was fsm.Partition, adding []int32) *cont
 			continue
 		}
 		if why := d.whyNoRoom(need, d.incoming+change[d]); why != "" {
-			return badAssignment("the partition needs %s on broker %d, which %s; choose another broker, or free space first", planner.BytesText(need), broker, why)
+			return badAssignment("the partition needs %s on broker %d, which %s; choose another broker, or free space first",
+				planner.BytesText(need), broker, why)
 		}
 		change[d] += need
 	}
@@ -124,7 +125,8 @@ func (r room) admit(id fsm.PartitionID, was fsm.Partition, adding []int32) *cont
 func (d *disks) whyNoRoom(need, incoming int64) string {
 	if left := d.free - d.reserve - incoming; need > left {
 		return fmt.Sprintf("has room for %s (%s free, %s reserved, %s for other moves)",
-			planner.BytesText(max(left, 0)), planner.BytesText(d.free), planner.BytesText(d.reserve), planner.BytesText(incoming))
+			planner.BytesText(max(left, 0)), planner.BytesText(d.free),
+			planner.BytesText(d.reserve), planner.BytesText(incoming))
 	}
 	if need > d.smallest {
 		return fmt.Sprintf("may put it into a log directory with room for %s", planner.BytesText(d.smallest))

@@ -38,7 +38,8 @@ func RegisterBroker(img *fsm.Image, env *Env, req *controllerv1.RegisterRequest)
 	rec := records[len(records)-1].GetRegisterBroker()
 	if size := proto.Size(rec); size > maxRegistrationBytes {
 		return refuse[*controllerv1.RegisterResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
-			"the registration of broker %d has %d bytes, but the limit is %d; use fewer or shorter listeners", rec.GetBrokerId(), size, maxRegistrationBytes)
+			"the registration of broker %d has %d bytes, but the limit is %d; use fewer or shorter listeners",
+			rec.GetBrokerId(), size, maxRegistrationBytes)
 	}
 	was, _ := img.Broker(req.GetBrokerId())
 	epoch, now := rec.GetBrokerEpoch(), env.Now
@@ -107,8 +108,8 @@ func (e *Env) register(img *fsm.Image, req *controllerv1.RegisterRequest) ([]*me
 	return append(records, &metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: rec}}), why
 }
 
-// clusterMinISR returns the record that gives the cluster a min.insync.replicas, if it has none. An ELR is valid only if
-// the controller and all leaders use the same value (KIP-966).
+// clusterMinISR returns the record that gives the cluster a min.insync.replicas, if it has none. An ELR is valid only
+// if the controller and all leaders use the same value (KIP-966).
 //
 // This happens at the first registration and not at init. The cluster's value overrides the brokers' files, and the
 // controller's file often lacks it. The higher of the broker's value and the controller's is used.
@@ -175,7 +176,8 @@ func lostBy(was *fsm.Broker, known bool, req *controllerv1.RegisterRequest) *log
 // onlyProcessDied reports whether a broker crashed without a reboot and kept all its directories. Its unflushed writes
 // then survived in the page cache.
 func onlyProcessDied(was *fsm.Broker, req *controllerv1.RegisterRequest) bool {
-	return req.IntactSinceBrokerEpoch != nil && req.GetIntactSinceBrokerEpoch() <= was.Epoch && len(droppedDirectories(was, req)) == 0
+	return req.IntactSinceBrokerEpoch != nil &&
+		req.GetIntactSinceBrokerEpoch() <= was.Epoch && len(droppedDirectories(was, req)) == 0
 }
 
 func registrationReason(was *fsm.Broker, known bool, silent []*fsm.Broker, req *controllerv1.RegisterRequest) *metadatav1.Reason {
@@ -253,13 +255,15 @@ func (e *Env) checkAddressesFree(img *fsm.Image, id int32, listeners []fsm.Liste
 		}
 		if address, shared := fsm.SharedAddress(listeners, other.Listeners); shared {
 			return refusal(controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_BROKER_REGISTRATION,
-				"broker %d advertises %s, which is the address of broker %d; give each broker its own advertised.listeners", id, address, other.ID)
+				"broker %d advertises %s, which is the address of broker %d; give each broker its own advertised.listeners",
+				id, address, other.ID)
 		}
 	}
 	for node := range img.Controllers() {
 		if address, shared := fsm.SharedAddress(listeners, node.Listeners); shared {
 			return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
-				"broker %d advertises %s, which is the address of quorum node %d; correct advertised.listeners", id, address, node.ID)
+				"broker %d advertises %s, which is the address of quorum node %d; correct advertised.listeners",
+				id, address, node.ID)
 		}
 	}
 	return nil

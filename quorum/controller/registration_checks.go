@@ -39,7 +39,8 @@ func (e *Env) checkRegistration(img *fsm.Image, req *controllerv1.RegisterReques
 	}
 	incarnation, err := fsm.UUIDFromBytes(req.GetIncarnationId())
 	if err != nil || incarnation.IsZero() {
-		return refusal(invalid, "broker %d sent an invalid incarnation id; expected 16 bytes, not all zero", req.GetBrokerId())
+		return refusal(invalid, "broker %d sent an invalid incarnation id; expected 16 bytes, not all zero",
+			req.GetBrokerId())
 	}
 	if r := checkNotRemoved(img, req); r != nil {
 		return r
@@ -105,7 +106,8 @@ func (e *Env) checkNotAlive(img *fsm.Image, req *controllerv1.RegisterRequest, i
 // Replicas with a recorded directory need no check, because they cannot lead while it is missing.
 func (e *Env) checkRecordsKept(img *fsm.Image, req *controllerv1.RegisterRequest, incarnation fsm.UUID) *Refusal {
 	was, ok := img.Broker(req.GetBrokerId())
-	if !ok || was.IncarnationID == incarnation || (sharesDirectory(was, req.GetDirectories()) && len(droppedDirectories(was, req)) == 0) {
+	if !ok || was.IncarnationID == incarnation ||
+		(sharesDirectory(was, req.GetDirectories()) && len(droppedDirectories(was, req)) == 0) {
 		return nil
 	}
 	n, first, others := 0, "", ""
@@ -171,13 +173,15 @@ func checkDirectories(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusa
 		case isReserved(directory):
 			return refusal(invalid, "broker %d sent the reserved directory id %s", id, directory)
 		case seen[directory]:
-			return refusal(invalid, "broker %d has two log directories with id %s; one is probably a copy of the other", id, directory)
+			return refusal(invalid, "broker %d has two log directories with id %s; one is probably a copy of the other",
+				id, directory)
 		}
 		seen[directory] = true
 	}
 	for _, raw := range req.GetCordonedDirectories() {
 		if directory, err := fsm.UUIDFromBytes(raw); err != nil || !seen[directory] {
-			return refusal(invalid, "broker %d cordons directory %s, which is not one of its %d log directories", id, directory, len(seen))
+			return refusal(invalid, "broker %d cordons directory %s, which is not one of its %d log directories",
+				id, directory, len(seen))
 		}
 	}
 	for other := range img.Brokers() {
@@ -231,18 +235,22 @@ func checkFeatures(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusal {
 	if err != nil {
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION, "broker %d: %s", id, err)
 	}
-	if named := func(f fsm.Feature) bool { return f.Name == FeatureName }; len(features) > 0 && !slices.ContainsFunc(features, named) {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION, "broker %d did not send its supported levels of %s", id, FeatureName)
+	named := func(f fsm.Feature) bool { return f.Name == FeatureName }
+	if len(features) > 0 && !slices.ContainsFunc(features, named) {
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
+			"broker %d did not send its supported levels of %s", id, FeatureName)
 	}
 	for _, f := range features {
 		if level := img.FinalizedLevel(f.Name); !supports(features, f.Name, level) {
 			return refusal(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION,
-				"broker %d supports %s levels %d to %d, but the cluster is at level %d; run a version that supports it", id, f.Name, f.Min, f.Max, level)
+				"broker %d supports %s levels %d to %d, but the cluster is at level %d; run a version that supports it",
+				id, f.Name, f.Min, f.Max, level)
 		}
 	}
 	for name, level := range img.FeatureLevels() {
 		if !supports(features, name, level) {
-			return refusal(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION, "broker %d does not support %s, but the cluster is at level %d; upgrade the broker", id, name, level)
+			return refusal(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION,
+				"broker %d does not support %s, but the cluster is at level %d; upgrade the broker", id, name, level)
 		}
 	}
 	return nil

@@ -11,8 +11,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/planner"
 )
 
-// RemoveBrokers starts the removal of brokers: it marks and drains them. The balancer then moves their replicas in every
-// balance.mode, and finishRemovals unregisters them. The plan comes from [PrepareBalance] with the same brokers.
+// RemoveBrokers starts the removal of brokers: it marks and drains them. The balancer then moves their replicas in
+// every balance.mode, and finishRemovals unregisters them. The plan comes from [PrepareBalance] with the same brokers.
 //
 // The request is refused if the plan cannot empty the brokers. Only a restore makes it refuse a repetition.
 func (p *BalancePlan) RemoveBrokers(img *fsm.Image, env *Env, req *controllerv1.RemoveBrokersRequest) Decision[*controllerv1.RemoveBrokersResponse] {
@@ -40,7 +40,8 @@ func (p *BalancePlan) RemoveBrokers(img *fsm.Image, env *Env, req *controllerv1.
 		records = append(records, mark.Record())
 		if env.Certificates.Used && !mark.KeepCertificate {
 			if denial, obstacle := env.denyBroker(img, id); denial == nil {
-				reply.Warnings = append(reply.Warnings, fmt.Sprintf("the certificate of broker %d will still work: %s", id, obstacle))
+				reply.Warnings = append(reply.Warnings,
+					fmt.Sprintf("the certificate of broker %d will still work: %s", id, obstacle))
 			}
 		}
 	}
@@ -48,7 +49,8 @@ func (p *BalancePlan) RemoveBrokers(img *fsm.Image, env *Env, req *controllerv1.
 		return Decision[*controllerv1.RemoveBrokersResponse]{Refused: refused}
 	}
 	records = append(records, env.drainTogether(img, begun)...)
-	why := reason("broker_removal_started", "%s being removed by request", brokersAre(without(distinct(req.GetBrokerIds()), reply.GetSkipped()...)))
+	why := reason("broker_removal_started", "%s being removed by request",
+		brokersAre(without(distinct(req.GetBrokerIds()), reply.GetSkipped()...)))
 	return Decision[*controllerv1.RemoveBrokersResponse]{Batches: env.batches(img, why, records), Reply: reply}
 }
 
@@ -57,7 +59,8 @@ func checkRemoval(img *fsm.Image, req *controllerv1.RemoveBrokersRequest) *Refus
 		return refused
 	}
 	if n := len(req.GetBrokerIds()); n == 0 || n > MaxBrokersPerRemoval {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the request names %d brokers; expected 1 to %d", n, MaxBrokersPerRemoval)
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			"the request names %d brokers; expected 1 to %d", n, MaxBrokersPerRemoval)
 	}
 	return nil
 }
@@ -67,7 +70,8 @@ func checkRemoval(img *fsm.Image, req *controllerv1.RemoveBrokersRequest) *Refus
 func (e *Env) checkRestored(img *fsm.Image, ids []int32) *Refusal {
 	if n := img.NumAwaiting(); n > 0 {
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-			"the restore has not found the longest log of %s, and any broker may have it; see `skiff quorum awaiting`", counted(n, "partition"))
+			"the restore has not found the longest log of %s, and any broker may have it; see `skiff quorum awaiting`",
+			counted(n, "partition"))
 	}
 	if len(img.Lineage().Ancestors) == 0 { // without a restore, every missing topic was deleted on purpose
 		return nil
@@ -81,7 +85,8 @@ func (e *Env) checkRestored(img *fsm.Image, ids []int32) *Refusal {
 			}
 		}
 		for _, r := range t.replicas {
-			if best := kept[r.held.id.Partition]; leaves(r) && r.held.end > r.held.start && (best == nil || r.held.compare(best) > 0) {
+			best := kept[r.held.id.Partition]
+			if leaves(r) && r.held.end > r.held.start && (best == nil || r.held.compare(best) > 0) {
 				return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
 					"broker %d has records of %s-%d that no remaining broker has, and the restored metadata lacks that partition; "+
 						"run `skiff topic undelete --id %s`, or wait until the stray expires (log.stray.retention.ms)",
@@ -101,7 +106,8 @@ func (p *BalancePlan) checkPossible(img *fsm.Image, env *Env, begun []int32) *Re
 		return nil
 	}
 	if missing := env.UsageReports.Missing(img); len(missing) > 0 || p.proposal.CountsOnly && p.halted != "" {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED, "not all brokers have reported their disk usage yet; retry in a moment")
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED,
+			"not all brokers have reported their disk usage yet; retry in a moment")
 	}
 	for _, problem := range p.proposal.Problems {
 		if problem.Code != planner.ProblemDiskFull && slices.Contains(p.removing, problem.Broker) {
@@ -155,15 +161,17 @@ func CancelRemovals(img *fsm.Image, env *Env, req *controllerv1.RemoveBrokersReq
 		if registered && b.Epoch != fsm.VoidEpoch && b.Drained() {
 			records = append(records, (&holding{img: img, env: env, broker: b}).holdRecord(nil)...)
 		}
-		d.Batches = append(d.Batches, env.batches(img, reason("broker_removal_cancelled", "the removal of broker %d was cancelled", id), records)...)
+		d.Batches = append(d.Batches,
+			env.batches(img, reason("broker_removal_cancelled", "the removal of broker %d was cancelled", id), records)...)
 	}
 	return d
 }
 
-// finishRemovals unregisters the brokers that are being removed and have no replica left. It marks their directories, so
-// the next registration is refused and the process exits with code 78.
+// finishRemovals unregisters the brokers that are being removed and have no replica left. It marks their directories,
+// so the next registration is refused and the process exits with code 78.
 //
-// A certificate is denied after the long session timeout. Otherwise the broker could not connect to receive that refusal.
+// A certificate is denied after the long session timeout.
+// Otherwise the broker could not connect to receive that refusal.
 func (e *Env) finishRemovals(s *survey) (batches []*metadatav1.Batch, unregistered []int32) {
 	for mark := range s.img.Marks(fsm.MarkRemoving) {
 		id, deny := mark.Broker, e.Certificates.Used && !mark.KeepCertificate
@@ -188,7 +196,8 @@ func (e *Env) finishRemovals(s *survey) (batches []*metadatav1.Batch, unregister
 		if !registered || !deny {
 			records = append(records, fsm.Mark{MarkKey: mark.MarkKey}.Record())
 		}
-		batches = append(batches, e.batches(s.img, reason("broker_removed", "broker %d is being removed and has no replicas left", id), records)...)
+		batches = append(batches,
+			e.batches(s.img, reason("broker_removed", "broker %d is being removed and has no replicas left", id), records)...)
 	}
 	return batches, unregistered
 }

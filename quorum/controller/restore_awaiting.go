@@ -96,7 +96,8 @@ func (b *ballot) awaiting(topic *fsm.Topic) *controllerv1.AwaitingPartition {
 		out.Reports = append(out.Reports, r.held.toProto(r.broker, r.present))
 	}
 	for _, broker := range b.unreadable {
-		out.Reports = append(out.Reports, &controllerv1.ReplicaReport{BrokerId: broker, Present: true, LastLeaderEpoch: -1, Unreadable: true})
+		out.Reports = append(out.Reports,
+			&controllerv1.ReplicaReport{BrokerId: broker, Present: true, LastLeaderEpoch: -1, Unreadable: true})
 	}
 	if b.electable() {
 		out.WouldElect = b.winner.broker

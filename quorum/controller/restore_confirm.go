@@ -26,7 +26,8 @@ func ConfirmLineage(img *fsm.Image, env *Env, req *controllerv1.ConfirmLineageRe
 	named, err := fsm.LineageIDFromProto(req.GetLineage())
 	switch {
 	case err != nil:
-		return refuse[*controllerv1.ConfirmLineageResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%v; the cluster has lineage %s", err, is)
+		return refuse[*controllerv1.ConfirmLineageResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			"%v; the cluster has lineage %s", err, is)
 	case named != is:
 		return refuse[*controllerv1.ConfirmLineageResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
 			"cannot confirm the restore with lineage %s, because the cluster has lineage %s; check `skiff quorum awaiting` again", named, is)

@@ -17,18 +17,21 @@ func refusedWhile[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Res
 
 func setDefault(key, value string) *controllerv1.AlterConfigsRequest {
 	change := &controllerv1.ConfigChange{Key: key, Value: &value, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET}
-	return &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{Type: resourceBroker, Changes: []*controllerv1.ConfigChange{change}}}}
+	return &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{
+		{Type: resourceBroker, Changes: []*controllerv1.ConfigChange{change}},
+	}}
 }
 
 // Every admin RPC must be refused unless it is explicitly allowed here (I22). A new RPC fails the test until it is
 // added.
 func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 	requests := map[string]func(*fsm.Image, *Env) *Refusal{
-		"CreateTopics":       refusedWhile(CreateTopics, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "t", NumPartitions: 1, ReplicationFactor: 1}}}),
-		"DeleteTopics":       refusedWhile(DeleteTopics, &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: "t"}}}),
-		"ElectLeaders":       refusedWhile(ElectLeaders, &controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN}),
-		"UnregisterBroker":   refusedWhile(UnregisterBroker, &controllerv1.UnregisterBrokerRequest{BrokerId: 1}),
-		"HoldBroker":         refusedWhile(HoldBroker, &controllerv1.HoldBrokerRequest{BrokerId: 1, Hold: metadatav1.BrokerHold_BROKER_HOLD_FENCED}),
+		"CreateTopics":     refusedWhile(CreateTopics, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "t", NumPartitions: 1, ReplicationFactor: 1}}}),
+		"DeleteTopics":     refusedWhile(DeleteTopics, &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: "t"}}}),
+		"ElectLeaders":     refusedWhile(ElectLeaders, &controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN}),
+		"UnregisterBroker": refusedWhile(UnregisterBroker, &controllerv1.UnregisterBrokerRequest{BrokerId: 1}),
+		"HoldBroker": refusedWhile(HoldBroker,
+			&controllerv1.HoldBrokerRequest{BrokerId: 1, Hold: metadatav1.BrokerHold_BROKER_HOLD_FENCED}),
 		"AlterConfigs":       refusedWhile(AlterConfigs, setDefault("unclean.leader.election.enable", "true")),
 		"CreatePartitions":   refusedWhile(CreatePartitions, &controllerv1.CreatePartitionsRequest{}),
 		"AlterReassignments": refusedWhile(AlterReassignments, &controllerv1.AlterReassignmentsRequest{}),

@@ -80,7 +80,8 @@ func (e *Env) newBallot(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *ba
 	}
 	for i := range b.reports {
 		r := &b.reports[i]
-		if r.active && (b.winner == nil || cmp.Or(b.compare(r, b.winner), index(b.winner.held.damaged)-index(r.held.damaged)) > 0) {
+		if r.active &&
+			(b.winner == nil || cmp.Or(b.compare(r, b.winner), index(b.winner.held.damaged)-index(r.held.damaged)) > 0) {
 			b.winner = r
 		}
 	}
@@ -202,8 +203,10 @@ func ElectFromInventories(img *fsm.Image, env *Env) Decision[bool] {
 		records = append(records, b.elect(img)...)
 	}
 	return Decision[bool]{Reply: more, Batches: append(
-		env.batches(img, reason("inventories_complete", "all replicas of %s have reported their logs", counted(len(records), "partition")), records),
-		env.batches(img, reason("replicas_rejoined", "%d partitions have longer logs on brokers outside their replica lists", len(rejoined)), rejoined)...)}
+		env.batches(img, reason("inventories_complete", "all replicas of %s have reported their logs",
+			counted(len(records), "partition")), records),
+		env.batches(img, reason("replicas_rejoined", "%d partitions have longer logs on brokers outside their replica lists",
+			len(rejoined)), rejoined)...)}
 }
 
 // allReported is a cheap check that avoids building a ballot for most waiting partitions.
@@ -275,9 +278,11 @@ func (g *forcedElection) electNamed(tp *controllerv1.TopicPartition) {
 	p, ok := topic.Partition(tp.GetPartitionId())
 	switch {
 	case !ok:
-		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "topic %s has no partition %d", topic.Name(), tp.GetPartitionId())
+		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "topic %s has no partition %d",
+			topic.Name(), tp.GetPartitionId())
 	case !p.AwaitingInventory:
-		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED, "the partition is not waiting for brokers to report their logs")
+		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED,
+			"the partition is not waiting for brokers to report their logs")
 	case g.seen[id]:
 		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the partition appears twice in the request")
 	default:
@@ -303,7 +308,8 @@ func (g *forcedElection) elect(id fsm.PartitionID) {
 		return
 	}
 	if !b.electable() {
-		g.refuse(named, controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE, "none of the replicas %v is up and has reported its log", p.Replicas)
+		g.refuse(named, controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE,
+			"none of the replicas %v is up and has reported its log", p.Replicas)
 		return
 	}
 	if g.add(b.elect(g.img)...) {

@@ -22,10 +22,12 @@ func (g *growth) recoverPartitions(topic *fsm.Topic, t *controllerv1.GrowingTopi
 		return nil, nil
 	}
 	if t.GetAssigned() {
-		return nil, badAssignment("brokers still hold earlier partitions of topic %s; omit the assignments to recover them", topic.Name())
+		return nil, badAssignment("brokers still hold earlier partitions of topic %s; omit the assignments to recover them",
+			topic.Name())
 	}
 	if refused := g.env.refuseIfBrokerDown(g.img); refused != nil {
-		return nil, itemError(refused.Code, "cannot recover the earlier partitions of topic %s: %s", topic.Name(), refused.Message)
+		return nil, itemError(refused.Code, "cannot recover the earlier partitions of topic %s: %s",
+			topic.Name(), refused.Message)
 	}
 	stray := found[0]
 	stray.replicationFactor = int32(factor) //nolint:gosec // at most fsm.MaxReplicas

@@ -15,11 +15,11 @@ func (e logEnd) compare(o logEnd) int {
 	return cmp.Or(cmp.Compare(e.leaderEpoch, o.leaderEpoch), cmp.Compare(e.offset, o.offset))
 }
 
-// rank returns the end with which a log takes part in the election. It leaves out records at offsets where another replica
-// has committed other records.
+// rank returns the end with which a log takes part in the election. It leaves out records at offsets where another
+// replica has committed other records.
 //
-// A leader commits the records of earlier leader epochs without a record of its own. So the highest epoch alone does not
-// identify the complete log (figure 8 of the Raft paper). For example:
+// A leader commits the records of earlier leader epochs without a record of its own. So the highest epoch alone does
+// not identify the complete log (figure 8 of the Raft paper). For example:
 //
 //  1. Broker 1 appends offsets 10 to 19 in epoch 0. No follower gets them.
 //  2. Broker 2 leads epoch 1, appends offset 10, and dies.
@@ -37,7 +37,8 @@ func (b *ballot) rank(h *replicaLog) logEnd {
 			shared = logEnd{e.GetLeaderEpoch(), e.GetEndOffset()}
 		}
 	}
-	if unknown := shared.leaderEpoch < 0 && len(h.earlierEpochs) == maxReportEpochs; unknown || shared.offset >= b.committed.offset {
+	unknown := shared.leaderEpoch < 0 && len(h.earlierEpochs) == maxReportEpochs
+	if unknown || shared.offset >= b.committed.offset {
 		return whole
 	}
 	return shared

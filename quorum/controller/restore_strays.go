@@ -63,7 +63,8 @@ func (e *Env) strays(img *fsm.Image, wanted func(*replicaLog) bool) []*strayTopi
 		topics = append(topics, t)
 	}
 	slices.SortFunc(topics, func(a, b *strayTopic) int {
-		return cmp.Or(strings.Compare(a.name, b.name), comparePartitions(fsm.PartitionID{Topic: a.id}, fsm.PartitionID{Topic: b.id}))
+		return cmp.Or(strings.Compare(a.name, b.name),
+			comparePartitions(fsm.PartitionID{Topic: a.id}, fsm.PartitionID{Topic: b.id}))
 	})
 	return topics
 }
@@ -89,7 +90,8 @@ func (t *strayTopic) add(broker int32, h replicaLog) {
 
 // ListStrays lists the deleted topics and partitions that can still be recovered from brokers. It also names the
 // brokers that have not reported, because the list may be incomplete without them.
-// Topics beyond maxListed replicas are listed without their replicas. A list that omits topics always ends with such a one.
+// Topics beyond maxListed replicas are listed without their replicas.
+// A list that omits topics always ends with such a one.
 func ListStrays(img *fsm.Image, env *Env, _ *controllerv1.ListStraysRequest) Decision[*controllerv1.ListStraysResponse] {
 	reply := &controllerv1.ListStraysResponse{}
 	listed := 0

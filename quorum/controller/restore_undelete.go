@@ -92,10 +92,12 @@ func (e *Env) findStray(img *fsm.Image, req *controllerv1.UndeleteTopicRequest) 
 	}
 	id, err := fsm.UUIDFromBytes(req.GetTopicId())
 	if err != nil {
-		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the topic id has %d bytes; expected 16", len(req.GetTopicId()))
+		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the topic id has %d bytes; expected 16",
+			len(req.GetTopicId()))
 	}
 	if alive, ok := img.Topic(id); ok {
-		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS, "topic %s still exists, with the name %s", id, alive.Name())
+		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS,
+			"topic %s still exists, with the name %s", id, alive.Name())
 	}
 	found := e.strays(img, func(h *replicaLog) bool { return h.id.Topic == id })
 	if len(found) == 0 {
@@ -106,7 +108,8 @@ func (e *Env) findStray(img *fsm.Image, req *controllerv1.UndeleteTopicRequest) 
 		t.name = req.GetName()
 	}
 	if t.name == "" {
-		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the former name of topic %s is unknown; specify a name", id)
+		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			"the former name of topic %s is unknown; specify a name", id)
 	}
 	return t, nil
 }
@@ -120,19 +123,23 @@ func (e *Env) findStrayByName(img *fsm.Image, name string) (*strayTopic, *Refusa
 	if i := slices.IndexFunc(found, func(t *strayTopic) bool { return t.known > 0 }); i >= 0 {
 		t := found[i]
 		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS,
-			"topic %s exists with %d of its %d partitions; run `skiff topic alter %s --partitions %d` to recover the others", name, t.known, t.numPartitions, name, t.numPartitions)
+			"topic %s exists with %d of its %d partitions; run `skiff topic alter %s --partitions %d` to recover the others",
+			name, t.known, t.numPartitions, name, t.numPartitions)
 	}
 	if _, alive := img.TopicByName(name); alive && len(found) == 0 {
-		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS, "topic %s exists and does not need to be undeleted", name)
+		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS,
+			"topic %s exists and does not need to be undeleted", name)
 	}
 	switch len(found) {
 	case 0:
-		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "no broker has reported a log of a deleted topic named %.60q", name)
+		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
+			"no broker has reported a log of a deleted topic named %.60q", name)
 	case 1:
 		return found[0], nil
 	}
 	return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-		"%d deleted topics were named %.60q, including %s and %s; select one by its id", len(found), name, found[0].id, found[1].id)
+		"%d deleted topics were named %.60q, including %s and %s; select one by its id",
+		len(found), name, found[0].id, found[1].id)
 }
 
 // undeletion holds the state of one UndeleteTopic request.
@@ -161,9 +168,11 @@ func (u *undeletion) decide() *Refusal {
 	}
 	if int64(t.numPartitions) > u.env.Limits.MaxPartitionsPerRequest {
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-			"topic %s has %d partitions, but at most %d can be undeleted", t.name, t.numPartitions, u.env.Limits.MaxPartitionsPerRequest)
+			"topic %s has %d partitions, but at most %d can be undeleted",
+			t.name, t.numPartitions, u.env.Limits.MaxPartitionsPerRequest)
 	}
-	u.records = append(u.records, &metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: t.name, TopicId: t.id.Bytes()}}})
+	u.records = append(u.records,
+		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: t.name, TopicId: t.id.Bytes()}}})
 	u.configs()
 	u.spare = u.spareBrokers()
 	rest := t.replicas
@@ -258,13 +267,15 @@ func (u *undeletion) partition(i int32, held []strayReplica) *Refusal {
 		}
 	}
 	if replicas = u.fill(replicas, factor, int(i)); len(replicas) == 0 {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR, "cannot recreate partition %d of topic %s: it has no log left, and no broker accepts new replicas", i, u.topic.name)
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR,
+			"cannot recreate partition %d of topic %s: it has no log left, and no broker accepts new replicas", i, u.topic.name)
 	}
 	if len(replicas) < factor {
 		u.reply.ThinPartitions = append(u.reply.ThinPartitions, i)
 	}
 	if epoch > math.MaxInt32-2*undeletePartitionEpochs {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "leader epoch %d of partition %d of topic %s is too close to overflowing", epoch, i, u.topic.name)
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			"leader epoch %d of partition %d of topic %s is too close to overflowing", epoch, i, u.topic.name)
 	}
 	u.placed = append(u.placed, undeleted{replicas: replicas, leaderEpoch: max(epoch+1, u.img.NextEpoch())})
 	return nil

@@ -28,7 +28,8 @@ func TestUndeleteNeverReusesALeaderEpoch(t *testing.T) {
 			t.Fatalf("round %d: I9: leader %d in leader epoch %d, after %d", round, p.Leader, p.LeaderEpoch, last)
 		}
 		last = p.LeaderEpoch
-		commit(w, DeleteTopics(w.img, w.env, &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: "t"}}}), nil)
+		commit(w, DeleteTopics(w.img, w.env,
+			&controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: "t"}}}), nil)
 		do("report", "1", "t-1 0/3 stray name=t of=2 rf=1 since=7")
 		w.run(&datadriven.TestData{Cmd: "undelete", CmdArgs: []datadriven.CmdArg{{Key: "name", Vals: []string{"t"}}}})
 		do("report", "1", "t-1 0/3")

@@ -57,7 +57,8 @@ func storedResponse[Resp any](a *fsm.StoredResponse) Decision[Resp] {
 		return refuse[Resp](controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN,
 			"the request took effect at metadata offset %d, but this controller cannot decode the stored response", a.Offset)
 	}
-	if f := m.ProtoReflect().Descriptor().Fields().ByName("metadata_offset"); f != nil && f.Kind() == protoreflect.Int64Kind {
+	f := m.ProtoReflect().Descriptor().Fields().ByName("metadata_offset")
+	if f != nil && f.Kind() == protoreflect.Int64Kind {
 		m.ProtoReflect().Set(f, protoreflect.ValueOfInt64(a.Offset))
 	}
 	return Decision[Resp]{Reply: typed}
@@ -78,7 +79,8 @@ func (e *Env) storeResponse(batch *metadatav1.Batch, kind string, reply any) {
 		RequestId: e.RequestID.Bytes(), RequestKind: kind, Answer: body,
 	}}}
 	// The record's tag and length add up to 6 bytes.
-	if len(batch.GetRecords()) >= e.Limits.MaxRecordsPerBatch || proto.Size(batch)+proto.Size(record)+6 > e.Limits.MaxBatchBytes {
+	if len(batch.GetRecords()) >= e.Limits.MaxRecordsPerBatch ||
+		proto.Size(batch)+proto.Size(record)+6 > e.Limits.MaxBatchBytes {
 		return
 	}
 	batch.Records = append(batch.Records, record)

@@ -17,7 +17,9 @@ func TestARetryGetsTheFirstAnswer(t *testing.T) {
 		w.up(id + 1)
 	}
 	create := Idempotent(WithDryRun(CreateTopics))
-	req := &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "foo", NumPartitions: 2, ReplicationFactor: 2}}}
+	req := &controllerv1.CreateTopicsRequest{
+		Topics: []*controllerv1.CreatableTopic{{Name: "foo", NumPartitions: 2, ReplicationFactor: 2}},
+	}
 	first := create(w.img, w.env, req)
 	commit(w, first, nil)
 	topic, ok := w.img.TopicByName("foo")
@@ -28,14 +30,17 @@ func TestARetryGetsTheFirstAnswer(t *testing.T) {
 	elsewhere.Liveness = NewLiveness(w.liveness.SessionTimeout(), LongSessionTimeout)
 	again := create(w.img, &elsewhere, req)
 	if len(again.Batches) > 0 || again.Reply.GetMetadataOffset() != w.img.AppliedOffset() {
-		t.Errorf("the retry writes %v, answered at %d of %d", again.Batches, again.Reply.GetMetadataOffset(), w.img.AppliedOffset())
+		t.Errorf("the retry writes %v, answered at %d of %d",
+			again.Batches, again.Reply.GetMetadataOffset(), w.img.AppliedOffset())
 	}
 	again.Reply.MetadataOffset = 0
-	if !proto.Equal(again.Reply, first.Reply) || string(again.Reply.GetTopics()[0].GetTopicId()) != string(topic.ID().Bytes()) {
+	if !proto.Equal(again.Reply, first.Reply) ||
+		string(again.Reply.GetTopics()[0].GetTopicId()) != string(topic.ID().Bytes()) {
 		t.Errorf("answered %v, first %v", again.Reply, first.Reply)
 	}
 	elsewhere.RequestID = fsm.UUID{0xbb, 2}
-	if other := create(w.img, &elsewhere, req); other.Reply.GetTopics()[0].GetError().GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
+	other := create(w.img, &elsewhere, req)
+	if other.Reply.GetTopics()[0].GetError().GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
 		t.Errorf("another request is answered %v", other.Reply)
 	}
 	trial := proto.Clone(req).(*controllerv1.CreateTopicsRequest)
@@ -51,13 +56,16 @@ func TestAnOversizedResponseIsNotStored(t *testing.T) {
 	w.up(1)
 	req := &controllerv1.CreateTopicsRequest{}
 	for i := range 200 {
-		req.Topics = append(req.Topics, &controllerv1.CreatableTopic{Name: fmt.Sprint("topic-", i), NumPartitions: 1, ReplicationFactor: 1})
+		req.Topics = append(req.Topics,
+			&controllerv1.CreatableTopic{Name: fmt.Sprint("topic-", i), NumPartitions: 1, ReplicationFactor: 1})
 	}
 	create := Idempotent(CreateTopics)
 	commit(w, create(w.img, w.env, req), nil)
 	w.env.Limits.MaxRecordsPerBatch = 2
 	w.env.RequestID = fsm.UUID{0xbb, 3}
-	commit(w, create(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "full", NumPartitions: 1, ReplicationFactor: 1}}}), nil)
+	commit(w, create(w.img, w.env, &controllerv1.CreateTopicsRequest{
+		Topics: []*controllerv1.CreatableTopic{{Name: "full", NumPartitions: 1, ReplicationFactor: 1}},
+	}), nil)
 	if w.img.NumTopics() != 201 {
 		t.Errorf("%d topics", w.img.NumTopics())
 	}

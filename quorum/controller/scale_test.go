@@ -38,7 +38,9 @@ func (w *world) claim() {
 	}
 	res := fsm.Apply(w.img, fsm.Entry{ControllerEpoch: 1, Envelope: &metadatav1.Envelope{
 		Format: fsm.EnvelopeFormat, ClusterId: w.img.ClusterID(), Lineage: w.img.Lineage().ID.Proto(),
-		Batches: []*metadatav1.Batch{{Records: []*metadatav1.Record{{Kind: &metadatav1.Record_ControllerClaimed{ControllerClaimed: claimed}}}}},
+		Batches: []*metadatav1.Batch{
+			{Records: []*metadatav1.Record{{Kind: &metadatav1.Record_ControllerClaimed{ControllerClaimed: claimed}}}},
+		},
 	}})
 	if res.Outcome != fsm.Applied {
 		w.t.Fatalf("claim: %s %v %v", res.Outcome, res.Mismatch, res.Err)
@@ -179,7 +181,9 @@ func fullReport(b *testing.B, img *fsm.Image, broker *fsm.Broker) *InventoryRepo
 	r := NewInventoryReport(broker.ID, broker.Epoch, img.NextOffset())
 	var part []*controllerv1.ReplicaInventory
 	for id := range img.PartitionsOf(broker.ID) {
-		part = append(part, &controllerv1.ReplicaInventory{TopicId: id.Topic.Bytes(), PartitionId: id.Partition, LastLeaderEpoch: 3, LogEndOffset: int64(broker.ID)})
+		part = append(part, &controllerv1.ReplicaInventory{
+			TopicId: id.Topic.Bytes(), PartitionId: id.Partition, LastLeaderEpoch: 3, LogEndOffset: int64(broker.ID),
+		})
 	}
 	if err := r.Add(part); err != nil {
 		b.Fatal(err)

@@ -54,10 +54,12 @@ func AlterScramCredentials(img *fsm.Image, env *Env, req *controllerv1.AlterScra
 			records = append(records, u.record)
 		}
 	}
-	if refused := refuseFull("SCRAM credentials", img.NumScramCredentials()+a.added, fsm.MaxScramCredentials); refused != nil {
+	if refused := refuseFull("SCRAM credentials",
+		img.NumScramCredentials()+a.added, fsm.MaxScramCredentials); refused != nil {
 		return Decision[*controllerv1.AlterScramCredentialsResponse]{Refused: refused}
 	}
-	batches, refused := env.oneBatch(img, reason("scram_credentials_altered", "%d SCRAM credentials were altered", len(records)), records)
+	batches, refused := env.oneBatch(img,
+		reason("scram_credentials_altered", "%d SCRAM credentials were altered", len(records)), records)
 	if refused != nil {
 		return Decision[*controllerv1.AlterScramCredentialsResponse]{Refused: refused}
 	}
@@ -89,11 +91,14 @@ func (a *scramAlteration) user(id fsm.ScramID) *scramUser {
 	switch {
 	case u.err != nil:
 	case id.User == "" || len(id.User) > fsm.MaxNameBytes:
-		u.err = itemError(controllerv1.ErrorCode_ERROR_CODE_UNACCEPTABLE_CREDENTIAL, "the user name has %d bytes; expected 1 to %d", len(id.User), fsm.MaxNameBytes)
+		u.err = itemError(controllerv1.ErrorCode_ERROR_CODE_UNACCEPTABLE_CREDENTIAL,
+			"the user name has %d bytes; expected 1 to %d", len(id.User), fsm.MaxNameBytes)
 	case twice:
-		u.err = itemError(controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_RESOURCE, "user %.60q is altered twice in the request", id.User)
+		u.err = itemError(controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_RESOURCE,
+			"user %.60q is altered twice in the request", id.User)
 	case scramHash(id.Mechanism) == nil:
-		u.err = itemError(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_SASL_MECHANISM, "unknown SCRAM mechanism %d", id.Mechanism)
+		u.err = itemError(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_SASL_MECHANISM, "unknown SCRAM mechanism %d",
+			id.Mechanism)
 	}
 	return u
 }
@@ -124,8 +129,10 @@ func (a *scramAlteration) upsert(w *controllerv1.ScramUpsertion) {
 		u.err = itemError(unacceptable, "%s: too few iterations (%d); the minimum is %d", id, n, scramIterationsMin)
 	case n > scramIterationsMax:
 		u.err = itemError(unacceptable, "%s: too many iterations (%d); the maximum is %d", id, n, scramIterationsMax)
-	case len(w.GetSalt()) == 0 || len(w.GetSalt()) > maxSaltBytes || len(w.GetSaltedPassword()) == 0 || len(w.GetSaltedPassword()) > maxSaltBytes:
-		u.err = itemError(unacceptable, "%s: the salt has %d bytes and the salted password %d; each must have 1 to %d", id, len(w.GetSalt()), len(w.GetSaltedPassword()), maxSaltBytes)
+	case len(w.GetSalt()) == 0 || len(w.GetSalt()) > maxSaltBytes ||
+		len(w.GetSaltedPassword()) == 0 || len(w.GetSaltedPassword()) > maxSaltBytes:
+		u.err = itemError(unacceptable, "%s: the salt has %d bytes and the salted password %d; each must have 1 to %d",
+			id, len(w.GetSalt()), len(w.GetSaltedPassword()), maxSaltBytes)
 	}
 	if u.err != nil {
 		return
@@ -135,7 +142,8 @@ func (a *scramAlteration) upsert(w *controllerv1.ScramUpsertion) {
 	}
 	stored, server := scramKeys(id.Mechanism, w.GetSaltedPassword())
 	u.record = &metadatav1.Record{Kind: &metadatav1.Record_UserScramCredential{UserScramCredential: &metadatav1.UserScramCredential{
-		Name: id.User, Mechanism: int32(id.Mechanism), Salt: w.GetSalt(), StoredKey: stored, ServerKey: server, Iterations: w.GetIterations(),
+		Name: id.User, Mechanism: int32(id.Mechanism), Salt: w.GetSalt(),
+		StoredKey: stored, ServerKey: server, Iterations: w.GetIterations(),
 	}}}
 }
 
@@ -160,7 +168,8 @@ func ListScramCredentials(img *fsm.Image, _ *Env, req *controllerv1.ListScramCre
 	reply := &controllerv1.ListScramCredentialsResponse{}
 	for c := range img.ScramCredentials() {
 		if len(req.GetNames()) == 0 || slices.Contains(req.GetNames(), c.User) {
-			reply.Credentials = append(reply.Credentials, &controllerv1.ScramCredentialInfo{Name: c.User, Mechanism: int32(c.Mechanism), Iterations: c.Iterations})
+			reply.Credentials = append(reply.Credentials,
+				&controllerv1.ScramCredentialInfo{Name: c.User, Mechanism: int32(c.Mechanism), Iterations: c.Iterations})
 		}
 	}
 	return Decision[*controllerv1.ListScramCredentialsResponse]{Reply: reply}

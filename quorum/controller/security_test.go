@@ -23,7 +23,8 @@ func withACLs(t *testing.T, n int) *world {
 		for range min(n, 2500) {
 			n--
 			req.Entries = append(req.Entries, &metadatav1.AccessControlEntry{
-				ResourceType: 2, ResourceName: fmt.Sprint("t", n), PatternType: 3, Principal: "User:a", Host: "*", Operation: 3, Permission: 3,
+				ResourceType: 2, ResourceName: fmt.Sprint("t", n), PatternType: 3,
+				Principal: "User:a", Host: "*", Operation: 3, Permission: 3,
 			})
 		}
 		commit(w, WithDryRun(CreateAcls)(w.img, w.env, req), nil)
@@ -39,7 +40,8 @@ func TestTooManyACLDeletionsFailWhole(t *testing.T) {
 	}}
 	w := withACLs(t, 10_001)
 	d := DeleteAcls(w.img, w.env, everything)
-	if d.Refused == nil || d.Refused.Code != controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST || len(d.Batches) != 0 || d.Reply != nil {
+	if d.Refused == nil || d.Refused.Code != controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST ||
+		len(d.Batches) != 0 || d.Reply != nil {
 		t.Fatalf("10,001 entries: %v, %d batches", d.Refused, len(d.Batches))
 	}
 	one := proto.CloneOf(everything)
@@ -93,14 +95,17 @@ func TestSecurityHasBounds(t *testing.T) {
 	long := string(make([]byte, fsm.MaxNameBytes+1))
 	commit(w, CreateAcls(w.img, w.env, &controllerv1.CreateAclsRequest{Entries: []*metadatav1.AccessControlEntry{
 		{ResourceType: 2, ResourceName: long, PatternType: 3, Principal: "User:a", Host: "*", Operation: 3, Permission: 3},
-		{ResourceType: 2, ResourceName: "t", PatternType: 3, Principal: "User:" + long, Host: "*", Operation: 3, Permission: 3},
+		{ResourceType: 2, ResourceName: "t", PatternType: 3, Principal: "User:" +
+			long, Host: "*", Operation: 3, Permission: 3},
 	}}), nil)
-	commit(w, AlterScramCredentials(w.img, w.env, &controllerv1.AlterScramCredentialsRequest{Upsertions: []*controllerv1.ScramUpsertion{
-		{Name: long, Mechanism: 1, Iterations: 4096, Salt: []byte("s"), SaltedPassword: []byte("p")},
-		{Name: "ann", Mechanism: 1, Iterations: 4096, Salt: []byte(long), SaltedPassword: []byte("p")},
-	}}), nil)
+	commit(w, AlterScramCredentials(w.img,
+		w.env, &controllerv1.AlterScramCredentialsRequest{Upsertions: []*controllerv1.ScramUpsertion{
+			{Name: long, Mechanism: 1, Iterations: 4096, Salt: []byte("s"), SaltedPassword: []byte("p")},
+			{Name: "ann", Mechanism: 1, Iterations: 4096, Salt: []byte(long), SaltedPassword: []byte("p")},
+		}}), nil)
 	w.env.Defaults.Tokens.SecretKey = "k"
-	commit(w, CreateDelegationToken(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{Renewers: make([]string, fsm.MaxRenewers+1)}), nil)
+	commit(w, CreateDelegationToken(w.img, w.env,
+		&controllerv1.CreateDelegationTokenRequest{Renewers: make([]string, fsm.MaxRenewers+1)}), nil)
 	if w.img.NumACLs()+w.img.NumScramCredentials()+w.img.NumTokens() != 0 {
 		t.Error("something too long was kept")
 	}
@@ -131,7 +136,8 @@ func TestQuotaBucketsAreBounded(t *testing.T) {
 	q := NewMutationQuotas()
 	start := time.Unix(0, 0)
 	for i := range maxMutationBuckets + 5 {
-		q.store(fsm.QuotaEntity{ClientID: fsm.QuotaPart{Given: true, Name: fmt.Sprint(i)}}, mutationBucket{credits: -1, at: start.Add(time.Duration(i))})
+		q.store(fsm.QuotaEntity{ClientID: fsm.QuotaPart{Given: true, Name: fmt.Sprint(i)}},
+			mutationBucket{credits: -1, at: start.Add(time.Duration(i))})
 	}
 	if len(q.buckets) != maxMutationBuckets {
 		t.Fatalf("%d buckets", len(q.buckets))

@@ -94,7 +94,8 @@ func (e *Env) expiryReason(brokers []*fsm.Broker) *metadatav1.Reason {
 	if e.Liveness.extension(first) > 0 {
 		extended = ", extended because too many brokers were silent or fenced"
 	}
-	return reason("session_expired", "%s (session timeout %s%s)", strings.Join(parts, ", "), e.Liveness.timeoutOf(first), extended)
+	return reason("session_expired", "%s (session timeout %s%s)",
+		strings.Join(parts, ", "), e.Liveness.timeoutOf(first), extended)
 }
 
 // FenceRefused fences the brokers that refused a probe and returns their ids. It skips a broker that has sent a

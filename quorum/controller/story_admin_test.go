@@ -150,7 +150,8 @@ func (w *world) cmdGrow(d *datadriven.TestData) string {
 	return commit(w, mutate(w, CreatePartitions, req), func(r *controllerv1.CreatePartitionsResponse) string {
 		var b strings.Builder
 		for _, t := range r.GetTopics() {
-			fmt.Fprintf(&b, "%s: %s%s\n", t.GetName(), outcomeText(t.GetError()), when(len(t.GetReturned()) > 0, fmt.Sprintf(", back are %v", t.GetReturned())))
+			fmt.Fprintf(&b, "%s: %s%s\n", t.GetName(), outcomeText(t.GetError()),
+				when(len(t.GetReturned()) > 0, fmt.Sprintf(", back are %v", t.GetReturned())))
 		}
 		return b.String()
 	})
@@ -236,11 +237,13 @@ func (w *world) cmdQuota(d *datadriven.TestData) string {
 // cmdFeature updates features: "feature up group.version=1", "feature down ...=0", "feature what ...".
 func (w *world) cmdFeature(d *datadriven.TestData) string {
 	kinds := map[string]controllerv1.FeatureUpdateType{
-		"up": controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE, "down": controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE,
+		"up":   controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE,
+		"down": controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE,
 	}
 	req := &controllerv1.UpdateFeaturesRequest{}
 	for _, arg := range d.CmdArgs[1:] {
-		req.Updates = append(req.Updates, &controllerv1.FeatureUpdate{Name: arg.Key, Level: toID(w.t, arg.Vals[0]), Type: kinds[d.CmdArgs[0].Key]})
+		req.Updates = append(req.Updates,
+			&controllerv1.FeatureUpdate{Name: arg.Key, Level: toID(w.t, arg.Vals[0]), Type: kinds[d.CmdArgs[0].Key]})
 	}
 	return commit(w, mutate(w, UpdateFeatures, req), func(r *controllerv1.UpdateFeaturesResponse) string {
 		var b strings.Builder

@@ -15,13 +15,16 @@ import (
 
 func (w *world) balancerCommands() map[string]func(*datadriven.TestData) string {
 	return map[string]func(*datadriven.TestData) string{
-		"cluster": w.cmdCluster, "disks": w.cmdDisks, "balancer": w.cmdBalancer, "catch-up": w.cmdCatchUp, "remove": w.cmdRemove,
+		"cluster": w.cmdCluster, "disks": w.cmdDisks, "balancer": w.cmdBalancer,
+		"catch-up": w.cmdCatchUp, "remove": w.cmdRemove,
 		"balance-status": w.cmdBalanceStatus, "balance-apply": w.cmdBalanceApply,
 	}
 }
 
 // planned adapts a decision that needs a plan, as package rpc does.
-func planned[Req, Resp any](decide func(*BalancePlan, *fsm.Image, *Env, Req) Decision[Resp], remove ...int32) func(*fsm.Image, *Env, Req) Decision[Resp] {
+func planned[Req, Resp any](
+	decide func(*BalancePlan, *fsm.Image, *Env, Req) Decision[Resp], remove ...int32,
+) func(*fsm.Image, *Env, Req) Decision[Resp] {
 	return func(img *fsm.Image, env *Env, req Req) Decision[Resp] {
 		plan, err := PrepareBalance(img, env, remove).Reply.Plan()
 		if err != nil {
@@ -50,10 +53,14 @@ func (w *world) reportDisks(capacity int64, full []int32) {
 			continue
 		}
 		disk := &controllerv1.DirectoryUsage{Directory: b.Directories[0].Bytes(), CapacityBytes: capacity, FreeBytes: capacity}
-		req := &controllerv1.ReportUsageRequest{BrokerId: b.ID, BrokerEpoch: b.Epoch, Replace: true, Directories: []*controllerv1.DirectoryUsage{disk}}
+		req := &controllerv1.ReportUsageRequest{
+			BrokerId: b.ID, BrokerEpoch: b.Epoch, Replace: true, Directories: []*controllerv1.DirectoryUsage{disk},
+		}
 		for id := range w.img.PartitionsOf(b.ID) {
 			if p, _ := w.img.Partition(id); !slices.Contains(p.Adding, b.ID) {
-				req.Topics = append(req.Topics, &controllerv1.TopicUsage{TopicId: id.Topic.Bytes(), PartitionIds: []int32{id.Partition}, SizeBytes: []int64{1 << 30}})
+				req.Topics = append(req.Topics, &controllerv1.TopicUsage{
+					TopicId: id.Topic.Bytes(), PartitionIds: []int32{id.Partition}, SizeBytes: []int64{1 << 30},
+				})
 				disk.FreeBytes -= 1 << 30
 			}
 		}
@@ -129,13 +136,15 @@ func (w *world) cmdRemove(d *datadriven.TestData) string {
 }
 
 func (w *world) cmdBalanceStatus(*datadriven.TestData) string {
-	return commit(w, planned((*BalancePlan).DescribeBalance)(w.img, w.env, nil), func(r *controllerv1.DescribeBalanceResponse) string {
-		text := fmt.Sprintf("mode %s, %d running\n", r.GetMode(), r.GetRunning()) + when(r.GetWaiting() != "", "waiting: "+r.GetWaiting()+"\n")
-		for _, problem := range r.GetProblems() {
-			text += "stuck: " + problem + "\n"
-		}
-		return text + balancePlanText(r.GetPlan())
-	})
+	return commit(w,
+		planned((*BalancePlan).DescribeBalance)(w.img, w.env, nil), func(r *controllerv1.DescribeBalanceResponse) string {
+			text := fmt.Sprintf("mode %s, %d running\n", r.GetMode(), r.GetRunning()) +
+				when(r.GetWaiting() != "", "waiting: "+r.GetWaiting()+"\n")
+			for _, problem := range r.GetProblems() {
+				text += "stuck: " + problem + "\n"
+			}
+			return text + balancePlanText(r.GetPlan())
+		})
 }
 
 func (w *world) cmdBalanceApply(*datadriven.TestData) string {
@@ -158,5 +167,6 @@ func (w *world) markText(m *metadatav1.BalanceMark) string {
 		subject = fmt.Sprintf("%s-%d on %s", w.topicName(m.GetId()), m.GetPartitionId(), subject)
 	}
 	kind := strings.ToLower(strings.TrimPrefix(m.GetKind().String(), "MARK_KIND_"))
-	return fmt.Sprintf("%smark %s: %s%s", when(m.GetTimeMs() == 0, "delete "), subject, kind, when(m.GetByOperator(), " by an operator"))
+	return fmt.Sprintf("%smark %s: %s%s",
+		when(m.GetTimeMs() == 0, "delete "), subject, kind, when(m.GetByOperator(), " by an operator"))
 }

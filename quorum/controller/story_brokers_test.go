@@ -70,7 +70,8 @@ func (w *world) cmdRegister(d *datadriven.TestData) string {
 	req.CordonedDirectories = w.directories(o.list("cordoned"))
 	w.spoilEndpoints(o, req)
 	return commit(w, RegisterBroker(w.img, w.env, req), func(r *controllerv1.RegisterResponse) string {
-		return fmt.Sprintf("broker epoch %s, catch up to %s, session %d ms\n", offsetText(r.GetBrokerEpoch()), offsetText(r.GetMetadataOffset()), r.GetSessionTimeoutMs())
+		return fmt.Sprintf("broker epoch %s, catch up to %s, session %d ms\n",
+			offsetText(r.GetBrokerEpoch()), offsetText(r.GetMetadataOffset()), r.GetSessionTimeoutMs())
 	})
 }
 
@@ -174,7 +175,9 @@ func (w *world) heartbeat(req *controllerv1.SessionRequest) string {
 		for _, s := range []struct {
 			is   bool
 			text string
-		}{{r.GetIsCaughtUp(), "caught up"}, {!r.GetIsCaughtUp(), "behind"}, {r.GetIsFenced(), "fenced"}, {r.GetShouldShutDown(), "may stop"}} {
+		}{{r.GetIsCaughtUp(), "caught up"}, {!r.GetIsCaughtUp(), "behind"}, {
+			r.GetIsFenced(), "fenced",
+		}, {r.GetShouldShutDown(), "may stop"}} {
 			if s.is {
 				said = append(said, s.text)
 			}
@@ -196,7 +199,9 @@ func (w *world) cmdAssignReplicas(d *datadriven.TestData) string {
 			continue
 		}
 		name, n := w.partition(arg.Key)
-		item := &controllerv1.ReplicaAssignmentToDirectory{TopicId: fsm.UUID{0xff, 1}.Bytes(), PartitionId: n, Directory: w.directories(arg.Vals)[0]}
+		item := &controllerv1.ReplicaAssignmentToDirectory{
+			TopicId: fsm.UUID{0xff, 1}.Bytes(), PartitionId: n, Directory: w.directories(arg.Vals)[0],
+		}
 		if name != "(unknown)" {
 			item.TopicId = w.topicID(name)
 		}
@@ -268,7 +273,8 @@ func (w *world) cmdHold(d *datadriven.TestData) string {
 	}
 	req := &controllerv1.HoldBrokerRequest{BrokerId: toID(w.t, d.CmdArgs[0].Key), Hold: holds[d.CmdArgs[1].Key]}
 	return commit(w, withDryRun(w, HoldBroker, req), func(r *controllerv1.HoldBrokerResponse) string {
-		return when(r.GetAlready(), "already\n") + when(r.GetRemainingLeaders() > 0, fmt.Sprintf("still leads %d\n", r.GetRemainingLeaders()))
+		return when(r.GetAlready(), "already\n") +
+			when(r.GetRemainingLeaders() > 0, fmt.Sprintf("still leads %d\n", r.GetRemainingLeaders()))
 	})
 }
 

@@ -15,7 +15,8 @@ import (
 // cmdRestore restores the cluster from its current image, with a new lineage and no soft state.
 func (w *world) cmdRestore(d *datadriven.TestData) string {
 	w.restores++
-	born, err := fsm.StartLineage(w.img, fsm.LineageParams{ClusterID: w.img.ClusterID(), UUID: fsm.UUID{0xaa, 2, 15: w.restores}})
+	born, err := fsm.StartLineage(w.img,
+		fsm.LineageParams{ClusterID: w.img.ClusterID(), UUID: fsm.UUID{0xaa, 2, 15: w.restores}})
 	if err != nil {
 		w.t.Fatalf("restore: %v", err)
 	}
@@ -64,7 +65,8 @@ func (w *world) inventory(words []string) *controllerv1.ReplicaInventory {
 	}
 	for _, word := range words[2:] {
 		key, value, _ := strings.Cut(word, "=")
-		if p.Stray == nil && !slices.Contains([]string{"from", "moved", "seen", "after", "complete", "damaged", "high"}, key) {
+		if p.Stray == nil &&
+			!slices.Contains([]string{"from", "moved", "seen", "after", "complete", "damaged", "high"}, key) {
 			p.Stray = &controllerv1.StrayReplica{}
 		}
 		switch key {
@@ -78,7 +80,8 @@ func (w *world) inventory(words []string) *controllerv1.ReplicaInventory {
 			p.GreatestLeaderEpoch = toID(w.t, value)
 		case "after":
 			epoch, end, _ := strings.Cut(value, "/")
-			p.EarlierEpochs = append(p.EarlierEpochs, &controllerv1.LeaderEpochEnd{LeaderEpoch: toID(w.t, epoch), EndOffset: int64(toInt(w.t, end))})
+			p.EarlierEpochs = append(p.EarlierEpochs,
+				&controllerv1.LeaderEpochEnd{LeaderEpoch: toID(w.t, epoch), EndOffset: int64(toInt(w.t, end))})
 		case "high":
 			epoch, end, _ := strings.Cut(value, "/")
 			p.HighWatermarkEpoch, p.HighWatermark = toID(w.t, epoch), int64(toInt(w.t, end))
@@ -142,7 +145,8 @@ func (w *world) cmdElectAwaiting(d *datadriven.TestData) string {
 }
 
 func electionText(e *controllerv1.RecoveryElection) string {
-	text := fmt.Sprintf("%s-%d: leader %d in leader epoch %d, log end %d", e.GetTopic(), e.GetPartitionId(), e.GetLeader(), e.GetLeaderEpoch(), e.GetLogEndOffset())
+	text := fmt.Sprintf("%s-%d: leader %d in leader epoch %d, log end %d",
+		e.GetTopic(), e.GetPartitionId(), e.GetLeader(), e.GetLeaderEpoch(), e.GetLogEndOffset())
 	if len(e.GetMissing()) > 0 {
 		text += fmt.Sprintf(", missing %v", e.GetMissing())
 	}
@@ -159,30 +163,34 @@ func reportText(r *controllerv1.ReplicaReport) string {
 	if !r.GetPresent() {
 		return fmt.Sprintf("%d has none", r.GetBrokerId())
 	}
-	return fmt.Sprintf("%d has %d..%d/%d", r.GetBrokerId(), r.GetLogStartOffset(), r.GetLastLeaderEpoch(), r.GetLogEndOffset())
+	return fmt.Sprintf("%d has %d..%d/%d",
+		r.GetBrokerId(), r.GetLogStartOffset(), r.GetLastLeaderEpoch(), r.GetLogEndOffset())
 }
 
 func (w *world) cmdAwaiting(*datadriven.TestData) string {
-	return commit(w, ListAwaiting(w.img, w.env, &controllerv1.ListAwaitingRequest{}), func(r *controllerv1.ListAwaitingResponse) string {
-		var b strings.Builder
-		fmt.Fprintf(&b, "lineage %d%s, %d awaiting, %d recovery elections, wait %d ms\n", r.GetLineage().GetNumber(),
-			when(r.GetConfirmed(), " confirmed"), r.GetAwaiting(), r.GetRecoveryElections(), r.GetWaitMs())
-		for _, m := range r.GetMissingBrokers() {
-			fmt.Fprintf(&b, "broker %d is missing for %d partitions%s%s%s\n", m.GetBrokerId(), m.GetPartitions(),
-				when(!m.GetRegistered(), " and has not registered"), when(m.GetFenced(), " and is fenced"), when(m.GetHeld(), " by request"))
-		}
-		for _, p := range r.GetPartitions() {
-			fmt.Fprintf(&b, "%s-%d: missing %v, would elect %d", p.GetTopic(), p.GetPartitionId(), p.GetMissing(), p.GetWouldElect())
-			for _, rep := range p.GetReports() {
-				b.WriteString(", " + reportText(rep))
+	return commit(w,
+		ListAwaiting(w.img, w.env, &controllerv1.ListAwaitingRequest{}), func(r *controllerv1.ListAwaitingResponse) string {
+			var b strings.Builder
+			fmt.Fprintf(&b, "lineage %d%s, %d awaiting, %d recovery elections, wait %d ms\n", r.GetLineage().GetNumber(),
+				when(r.GetConfirmed(), " confirmed"), r.GetAwaiting(), r.GetRecoveryElections(), r.GetWaitMs())
+			for _, m := range r.GetMissingBrokers() {
+				fmt.Fprintf(&b, "broker %d is missing for %d partitions%s%s%s\n", m.GetBrokerId(), m.GetPartitions(),
+					when(!m.GetRegistered(), " and has not registered"), when(m.GetFenced(),
+						" and is fenced"), when(m.GetHeld(), " by request"))
 			}
-			b.WriteByte('\n')
-		}
-		for _, e := range r.GetElections() {
-			b.WriteString("elected " + electionText(e))
-		}
-		return b.String()
-	})
+			for _, p := range r.GetPartitions() {
+				fmt.Fprintf(&b, "%s-%d: missing %v, would elect %d",
+					p.GetTopic(), p.GetPartitionId(), p.GetMissing(), p.GetWouldElect())
+				for _, rep := range p.GetReports() {
+					b.WriteString(", " + reportText(rep))
+				}
+				b.WriteByte('\n')
+			}
+			for _, e := range r.GetElections() {
+				b.WriteString("elected " + electionText(e))
+			}
+			return b.String()
+		})
 }
 
 func (w *world) cmdConfirm(d *datadriven.TestData) string {
@@ -200,19 +208,22 @@ func (w *world) cmdConfirm(d *datadriven.TestData) string {
 }
 
 func (w *world) cmdStrays(*datadriven.TestData) string {
-	return commit(w, ListStrays(w.img, w.env, &controllerv1.ListStraysRequest{}), func(r *controllerv1.ListStraysResponse) string {
-		var b strings.Builder
-		for _, t := range r.GetTopics() {
-			fmt.Fprintf(&b, "topic %q, %d partitions%s\n", t.GetName(), t.GetNumPartitions(), when(t.GetKnownPartitions() > 0, fmt.Sprintf(", %d of them known", t.GetKnownPartitions())))
-			for _, rep := range t.GetReplicas() {
-				fmt.Fprintf(&b, "  partition %d: %s since %d\n", rep.GetPartitionId(), reportText(rep.GetReport()), rep.GetSinceMs())
+	return commit(w,
+		ListStrays(w.img, w.env, &controllerv1.ListStraysRequest{}), func(r *controllerv1.ListStraysResponse) string {
+			var b strings.Builder
+			for _, t := range r.GetTopics() {
+				fmt.Fprintf(&b, "topic %q, %d partitions%s\n", t.GetName(), t.GetNumPartitions(),
+					when(t.GetKnownPartitions() > 0, fmt.Sprintf(", %d of them known", t.GetKnownPartitions())))
+				for _, rep := range t.GetReplicas() {
+					fmt.Fprintf(&b, "  partition %d: %s since %d\n",
+						rep.GetPartitionId(), reportText(rep.GetReport()), rep.GetSinceMs())
+				}
 			}
-		}
-		if len(r.GetMissingBrokers()) > 0 {
-			fmt.Fprintf(&b, "missing %v\n", r.GetMissingBrokers())
-		}
-		return b.String()
-	})
+			if len(r.GetMissingBrokers()) > 0 {
+				fmt.Fprintf(&b, "missing %v\n", r.GetMissingBrokers())
+			}
+			return b.String()
+		})
 }
 
 // cmdUndelete undeletes a topic: "undelete name=foo". "undelete id=foo name=bar" also renames it.
@@ -225,13 +236,15 @@ func (w *world) cmdUndelete(d *datadriven.TestData) string {
 	return commit(w, UndeleteTopic(w.img, w.env, req), func(r *controllerv1.UndeleteTopicResponse) string {
 		return fmt.Sprintf("topic %s, %d partitions%s%s\n", r.GetName(), r.GetNumPartitions(),
 			when(len(r.GetEmptyPartitions()) > 0, fmt.Sprintf(", empty %v", r.GetEmptyPartitions()))+
-				when(len(r.GetThinPartitions()) > 0, fmt.Sprintf(", fewer than %d replicas %v", r.GetReplicationFactor(), r.GetThinPartitions())),
+				when(len(r.GetThinPartitions()) > 0,
+					fmt.Sprintf(", fewer than %d replicas %v", r.GetReplicationFactor(), r.GetThinPartitions())),
 			when(len(r.GetDroppedConfigs()) > 0, fmt.Sprintf(", without %v", r.GetDroppedConfigs())))
 	})
 }
 
 func recoveryElectedText(w *world, e *metadatav1.RecoveryElected) string {
-	text := fmt.Sprintf("recovery of %s-%d: leader %d, leader epoch %d, log end %d/%d, missing %v", w.topicName(e.GetTopicId()), e.GetPartitionId(),
+	text := fmt.Sprintf("recovery of %s-%d: leader %d, leader epoch %d, log end %d/%d, missing %v",
+		w.topicName(e.GetTopicId()), e.GetPartitionId(),
 		e.GetLeader(), e.GetLeaderEpoch(), e.GetLastLeaderEpoch(), e.GetLogEndOffset(), e.GetMissing())
 	for _, l := range e.GetLate() {
 		text += fmt.Sprintf(", late %d with %d/%d", l.GetBrokerId(), l.GetLastLeaderEpoch(), l.GetLogEndOffset())

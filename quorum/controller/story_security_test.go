@@ -20,9 +20,11 @@ func (w *world) securityCommands() map[string]func(*datadriven.TestData) string 
 	return map[string]func(*datadriven.TestData) string{
 		"acl-create": w.cmdCreateACLs, "acl-delete": w.cmdDeleteACLs, "acls": w.cmdACLs,
 		"scram": w.cmdScram, "scrams": w.cmdScrams,
-		"token-create": w.cmdCreateToken, "token-renew": w.cmdRenewToken, "token-expire": w.cmdExpireToken, "token-sweep": w.cmdSweepTokens,
+		"token-create": w.cmdCreateToken, "token-renew": w.cmdRenewToken,
+		"token-expire": w.cmdExpireToken, "token-sweep": w.cmdSweepTokens,
 		"tokens": w.cmdTokens, "token-config": w.cmdTokenConfig, "policy": w.cmdPolicy,
-		"spend-create": w.cmdSpendCreate, "spend-delete": w.cmdSpendDelete, "spend-grow": w.cmdSpendGrow, "forget-spending": w.cmdForgetSpending,
+		"spend-create": w.cmdSpendCreate, "spend-delete": w.cmdSpendDelete,
+		"spend-grow": w.cmdSpendGrow, "forget-spending": w.cmdForgetSpending,
 	}
 }
 
@@ -61,8 +63,10 @@ func (w *world) cmdCreateACLs(d *datadriven.TestData) string {
 			return otherwise
 		}
 		req.Entries = append(req.Entries, &metadatav1.AccessControlEntry{
-			ResourceType: w.aclNumber(m, "type", "resource", 2), ResourceName: text("name", "foo"), PatternType: w.aclNumber(m, "pattern", "pattern", 3),
-			Principal: text("principal", "User:ann"), Host: text("host", "*"), Operation: w.aclNumber(m, "operation", "operation", 3),
+			ResourceType: w.aclNumber(m,
+				"type", "resource", 2), ResourceName: text("name", "foo"), PatternType: w.aclNumber(m, "pattern", "pattern", 3),
+			Principal: text("principal", "User:ann"), Host: text("host", "*"), Operation: w.aclNumber(m,
+				"operation", "operation", 3),
 			Permission: w.aclNumber(m, "permission", "permission", 3),
 		})
 	}
@@ -130,8 +134,8 @@ func aclText(e *metadatav1.AccessControlEntry) string {
 	return a.String()
 }
 
-// cmdScram alters credentials, one a line: "set user=ann mechanism=1 iterations=4096 salt=s password=p", "delete user=ann
-// mechanism=1". The password is salted already.
+// cmdScram alters credentials, one a line: "set user=ann mechanism=1 iterations=4096 salt=s password=p", "delete
+// user=ann mechanism=1". The password is salted already.
 func (w *world) cmdScram(d *datadriven.TestData) string {
 	req := &controllerv1.AlterScramCredentialsRequest{}
 	for line := range strings.Lines(strings.TrimSpace(d.Input)) {
@@ -142,7 +146,8 @@ func (w *world) cmdScram(d *datadriven.TestData) string {
 			continue
 		}
 		req.Upsertions = append(req.Upsertions, &controllerv1.ScramUpsertion{
-			Name: m["user"], Mechanism: mechanism, Iterations: toID(w.t, m["iterations"]), Salt: []byte(m["salt"]), SaltedPassword: []byte(m["password"]),
+			Name: m["user"], Mechanism: mechanism, Iterations: toID(w.t,
+				m["iterations"]), Salt: []byte(m["salt"]), SaltedPassword: []byte(m["password"]),
 		})
 	}
 	return commit(w, mutate(w, AlterScramCredentials, req), func(r *controllerv1.AlterScramCredentialsResponse) string {
@@ -227,7 +232,8 @@ func (w *world) proof(o options) (hmac []byte, id string) {
 	return TokenHMAC(w.env.Defaults.Tokens.SecretKey, w.token(o).ID), ""
 }
 
-// cmdRenewToken makes a token valid for longer: "token-renew as=User:ann of=User:ann for=1h", with "by-id" as an operator.
+// cmdRenewToken makes a token valid for longer: "token-renew as=User:ann of=User:ann for=1h", with "by-id" as an
+// operator.
 func (w *world) cmdRenewToken(d *datadriven.TestData) string {
 	o := w.options(d)
 	req := &controllerv1.RenewDelegationTokenRequest{RenewPeriodMs: w.millis(o.text("for", "-1ms"))}
@@ -255,7 +261,8 @@ func (w *world) cmdSweepTokens(*datadriven.TestData) string {
 }
 
 func (w *world) cmdTokens(d *datadriven.TestData) string {
-	return commit(w, ListDelegationTokens(w.img, w.env, &controllerv1.ListDelegationTokensRequest{Owners: w.options(d).list("of")}),
+	return commit(w,
+		ListDelegationTokens(w.img, w.env, &controllerv1.ListDelegationTokensRequest{Owners: w.options(d).list("of")}),
 		func(r *controllerv1.ListDelegationTokensResponse) string {
 			var b strings.Builder
 			for _, t := range r.GetTokens() {
@@ -269,7 +276,8 @@ func (w *world) cmdTokens(d *datadriven.TestData) string {
 func (w *world) instant(ms int64) string { return "+" + time.UnixMilli(ms).Sub(w.start).String() }
 
 func (w *world) tokenText(t *metadatav1.DelegationToken) string {
-	return fmt.Sprintf("token of %s by %s, renewers %v, issued %s, expires %s, at most %s", t.GetOwner(), t.GetRequester(), t.GetRenewers(),
+	return fmt.Sprintf("token of %s by %s, renewers %v, issued %s, expires %s, at most %s",
+		t.GetOwner(), t.GetRequester(), t.GetRenewers(),
 		w.instant(t.GetIssueTimeMs()), w.instant(t.GetExpiryTimeMs()), w.instant(t.GetMaxTimeMs()))
 }
 
@@ -282,7 +290,8 @@ func (w *world) securityText(r *metadatav1.Record) string {
 		return "remove acl" + w.removedACL(k.RemoveAccessControlEntry)
 	case *metadatav1.Record_UserScramCredential:
 		c := k.UserScramCredential
-		return fmt.Sprintf("credential of %s by %s: salt %s, %d iterations, keys %s and %s", c.GetName(), fsm.ScramMechanism(c.GetMechanism()),
+		return fmt.Sprintf("credential of %s by %s: salt %s, %d iterations, keys %s and %s",
+			c.GetName(), fsm.ScramMechanism(c.GetMechanism()),
 			c.GetSalt(), c.GetIterations(), hex.EncodeToString(c.GetStoredKey())[:8], hex.EncodeToString(c.GetServerKey())[:8])
 	case *metadatav1.Record_RemoveUserScramCredential:
 		c := k.RemoveUserScramCredential
@@ -328,7 +337,8 @@ func (w *world) cmdPolicy(d *datadriven.TestData) string {
 		return ""
 	}
 	w.env.Defaults.CreateTopicPolicy = TopicRules{
-		MaxPartitions: o.number("max-partitions", 0), MinReplicationFactor: o.number("min-factor", 0), MaxReplicationFactor: o.number("max-factor", 0),
+		MaxPartitions: o.number("max-partitions", 0), MinReplicationFactor: o.number("min-factor", 0),
+		MaxReplicationFactor: o.number("max-factor", 0),
 	}
 	return ""
 }

@@ -19,7 +19,8 @@ func (w *world) cmdShow(d *datadriven.TestData) string {
 	}
 	if only == "" || only == "brokers" {
 		for broker := range w.img.Brokers() {
-			fmt.Fprintf(&b, "broker %d: epoch %s, %s, leads %d of %d%s\n", broker.ID, offsetText(broker.Epoch), brokerText(broker),
+			fmt.Fprintf(&b, "broker %d: epoch %s, %s, leads %d of %d%s\n",
+				broker.ID, offsetText(broker.Epoch), brokerText(broker),
 				w.img.NumLedBy(broker.ID), w.img.NumReplicasOf(broker.ID), restraintsText(broker))
 		}
 	}
@@ -28,8 +29,10 @@ func (w *world) cmdShow(d *datadriven.TestData) string {
 			continue
 		}
 		for i, p := range topic.Partitions() {
-			fmt.Fprintf(&b, "%s-%d: replicas %v, isr %v, leader %d, leader epoch %d, partition epoch %d%s%s%s%s\n", topic.Name(), i,
-				p.Replicas, p.ISR, p.Leader, p.LeaderEpoch, p.PartitionEpoch, when(p.Recovering, ", recovering"), when(p.AwaitingInventory, ", awaiting inventory"),
+			fmt.Fprintf(&b, "%s-%d: replicas %v, isr %v, leader %d, leader epoch %d, partition epoch %d%s%s%s%s\n",
+				topic.Name(), i,
+				p.Replicas, p.ISR, p.Leader, p.LeaderEpoch, p.PartitionEpoch, when(p.Recovering,
+					", recovering"), when(p.AwaitingInventory, ", awaiting inventory"),
 				listsText(p), when(len(p.Directories) > 0, ", directories "+directoriesText(p.Directories)))
 		}
 		for _, c := range w.img.Configs(fsm.TopicResource(topic.Name())) {
@@ -62,8 +65,11 @@ func (w *world) recordText(r *metadatav1.Record) string {
 		return w.partitionChangeText(k.PartitionChange)
 	case *metadatav1.Record_Partition:
 		p := k.Partition
-		return fmt.Sprintf("partition %d: replicas %v, isr %v, leader %d%s%s", p.GetPartitionId(), p.GetReplicas(), p.GetIsr(), p.GetLeader(),
-			when(len(p.GetDirectories()) > 0, ", directories "+directoriesText(uuidsOf(p.GetDirectories()))), when(p.GetAwaitingInventory(), fmt.Sprintf(", awaiting inventory, leader epoch %d, partition epoch %d", p.GetLeaderEpoch(), p.GetPartitionEpoch())))
+		return fmt.Sprintf("partition %d: replicas %v, isr %v, leader %d%s%s",
+			p.GetPartitionId(), p.GetReplicas(), p.GetIsr(), p.GetLeader(),
+			when(len(p.GetDirectories()) > 0, ", directories "+directoriesText(uuidsOf(p.GetDirectories()))),
+			when(p.GetAwaitingInventory(), fmt.Sprintf(", awaiting inventory, leader epoch %d, partition epoch %d",
+				p.GetLeaderEpoch(), p.GetPartitionEpoch())))
 	case *metadatav1.Record_RecoveryElected:
 		return recoveryElectedText(w, k.RecoveryElected)
 	case *metadatav1.Record_LineageConfirmed:
@@ -76,9 +82,11 @@ func (w *world) recordText(r *metadatav1.Record) string {
 		b := k.RegisterBroker
 		return fmt.Sprintf("register broker %d: epoch %s%s%s%s%s", b.GetBrokerId(), offsetText(b.GetBrokerEpoch()),
 			when(b.GetFenced(), ", fenced"), when(b.GetInControlledShutdown(), ", in controlled shutdown"),
-			when(len(b.GetCordonedDirectories()) > 0, ", cordoned "+directoriesText(uuidsOf(b.GetCordonedDirectories()))), when(b.GetHold() != 0, ", "+holdText(b.GetHold())))
+			when(len(b.GetCordonedDirectories()) > 0, ", cordoned "+directoriesText(uuidsOf(b.GetCordonedDirectories()))),
+			when(b.GetHold() != 0, ", "+holdText(b.GetHold())))
 	case *metadatav1.Record_UnregisterBroker:
-		return fmt.Sprintf("unregister broker %d: epoch %s", k.UnregisterBroker.GetBrokerId(), offsetText(k.UnregisterBroker.GetBrokerEpoch()))
+		return fmt.Sprintf("unregister broker %d: epoch %s",
+			k.UnregisterBroker.GetBrokerId(), offsetText(k.UnregisterBroker.GetBrokerEpoch()))
 	case *metadatav1.Record_BrokerRegistrationChange:
 		return registrationChangeText(k.BrokerRegistrationChange)
 	case *metadatav1.Record_Config:
@@ -93,7 +101,8 @@ func (w *world) recordText(r *metadatav1.Record) string {
 		return fmt.Sprintf("producer ids: next %d", k.ProducerIds.GetNextProducerId())
 	case *metadatav1.Record_ControllerRegistered:
 		c := k.ControllerRegistered
-		return fmt.Sprintf("controller %d at %s:%d", c.GetNodeId(), c.GetListeners()[0].GetHost(), c.GetListeners()[0].GetPort())
+		return fmt.Sprintf("controller %d at %s:%d",
+			c.GetNodeId(), c.GetListeners()[0].GetHost(), c.GetListeners()[0].GetPort())
 	}
 	if text := w.securityText(r); text != "" {
 		return text

@@ -78,14 +78,18 @@ func newWorld(t tester) *world {
 	}
 	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	w := &world{
-		t: t, img: img, start: start, liveness: NewLiveness(9*time.Second, LongSessionTimeout), watch: NewWatch(), probing: map[int32]Probe{},
+		t: t, img: img, start: start, liveness: NewLiveness(9*time.Second, LongSessionTimeout),
+		watch: NewWatch(), probing: map[int32]Probe{},
 		incarnations: map[int32]byte{}, stopped: map[int32]bool{}, racks: map[int32]string{},
 		gone: map[string]fsm.UUID{},
 	}
 	w.env = &Env{
 		Now: start, Rand: rand.New(rand.NewPCG(1, 2)), Limits: DefaultLimits(), Defaults: KafkaDefaults(),
 		Cause: &metadatav1.Cause{Principal: "User:story"}, RequestID: fsm.UUID{0xbb, 1},
-		SoftState: SoftState{Liveness: w.liveness, Inventories: NewInventories(), Mutations: NewMutationQuotas(), Balancer: &Balancer{}, UsageReports: NewUsageReports()},
+		SoftState: SoftState{
+			Liveness: w.liveness, Inventories: NewInventories(), Mutations: NewMutationQuotas(),
+			Balancer: &Balancer{}, UsageReports: NewUsageReports(),
+		},
 	}
 	w.env.Inventories.Reset(-1, start)
 	return w
@@ -97,13 +101,17 @@ func testClusterID() string { return fsm.UUID{0xcc, 1}.String() }
 func (w *world) run(d *datadriven.TestData) string {
 	commands := map[string]func(*datadriven.TestData) string{
 		"set": w.cmdSet, "brokers": w.cmdBrokers, "register": w.cmdRegister, "heartbeat": w.cmdHeartbeat, "tick": w.cmdTick,
-		"close": w.cmdClose, "wait": w.cmdWait, "answer": w.cmdAnswer, "fence": w.cmdFence, "unregister": w.cmdUnregister, "failover": w.cmdFailover,
+		"close": w.cmdClose, "wait": w.cmdWait, "answer": w.cmdAnswer,
+		"fence": w.cmdFence, "unregister": w.cmdUnregister, "failover": w.cmdFailover,
 		"create": w.cmdCreate, "delete": w.cmdDelete, "config": w.cmdConfig,
-		"alter": w.cmdAlter, "damaged": w.cmdDamaged, "elect": w.cmdElect, "balance": w.cmdBalance, "elect-leaderless": w.cmdElectLeaderless,
+		"alter": w.cmdAlter, "damaged": w.cmdDamaged, "elect": w.cmdElect,
+		"balance": w.cmdBalance, "elect-leaderless": w.cmdElectLeaderless,
 		"producer-ids": w.cmdProducerIDs, "register-controller": w.cmdRegisterController,
-		"restore": w.cmdRestore, "report": w.cmdReport, "elect-inventories": w.cmdElectInventories, "elect-awaiting": w.cmdElectAwaiting,
+		"restore": w.cmdRestore, "report": w.cmdReport,
+		"elect-inventories": w.cmdElectInventories, "elect-awaiting": w.cmdElectAwaiting,
 		"awaiting": w.cmdAwaiting, "confirm": w.cmdConfirm, "strays": w.cmdStrays, "undelete": w.cmdUndelete,
-		"alter-config": w.cmdAlterConfig, "grow": w.cmdGrow, "reassign": w.cmdReassign, "quota": w.cmdQuota, "feature": w.cmdFeature,
+		"alter-config": w.cmdAlterConfig, "grow": w.cmdGrow,
+		"reassign": w.cmdReassign, "quota": w.cmdQuota, "feature": w.cmdFeature,
 		"assign-replicas": w.cmdAssignReplicas, "hold": w.cmdHold, "show": w.cmdShow,
 		"elect-longest": w.cmdElectLongest, "diagnose": w.cmdDiagnose, "remove-unwritable": w.cmdRemoveUnwritable,
 		"usage": w.cmdUsage, "describe-usage": w.cmdDescribeUsage,

@@ -46,7 +46,8 @@ func createReply(r *controllerv1.CreateTopicsResponse) string {
 			fmt.Fprintf(&b, "%s: %s\n", t.GetName(), errorText(t.GetError()))
 			continue
 		}
-		fmt.Fprintf(&b, "%s: %d partitions, replication factor %d\n", t.GetName(), t.GetNumPartitions(), t.GetReplicationFactor())
+		fmt.Fprintf(&b, "%s: %d partitions, replication factor %d\n",
+			t.GetName(), t.GetNumPartitions(), t.GetReplicationFactor())
 	}
 	return b.String()
 }
@@ -75,7 +76,8 @@ func (w *world) creatable(args []datadriven.CmdArg) *controllerv1.CreatableTopic
 		case "null":
 			t.Configs = append(t.Configs, &controllerv1.TopicConfig{Key: arg.Vals[0]})
 		default:
-			t.Configs = append(t.Configs, &controllerv1.TopicConfig{Key: arg.Key, Value: proto.String(strings.Join(arg.Vals, ","))})
+			t.Configs = append(t.Configs,
+				&controllerv1.TopicConfig{Key: arg.Key, Value: proto.String(strings.Join(arg.Vals, ","))})
 		}
 	}
 	return t
@@ -152,7 +154,9 @@ func (w *world) cmdConfig(d *datadriven.TestData) string {
 func (w *world) cmdAlter(d *datadriven.TestData) string {
 	o := w.options(d)
 	name, index := w.partition(d.CmdArgs[0].Key)
-	item := &controllerv1.AlterPartition{TopicId: w.topicID(name), PartitionId: index, Recovering: o.has("recovering"), OfferLeadership: o.has("offer")}
+	item := &controllerv1.AlterPartition{
+		TopicId: w.topicID(name), PartitionId: index, Recovering: o.has("recovering"), OfferLeadership: o.has("offer"),
+	}
 	var was fsm.Partition
 	if t, ok := w.img.TopicByName(name); ok {
 		was, _ = t.Partition(index)
@@ -193,10 +197,12 @@ func (w *world) cmdDamaged(d *datadriven.TestData) string {
 	topic, _ := w.img.TopicByName(name)
 	was, _ := topic.Partition(index)
 	b, _ := w.img.Broker(int32(o.number("by", 0)))
-	req := &controllerv1.AlterPartitionsRequest{BrokerId: b.ID, BrokerEpoch: b.Epoch, Damaged: []*controllerv1.DamagedReplica{{
-		TopicId: w.topicID(name), PartitionId: index, PartitionEpoch: int32(o.number("partition-epoch", int(was.PartitionEpoch))),
-		Cut: o.has("cut"), Repair: o.has("repair"), Successors: toIDs(w.t, o.list("successors")),
-	}}}
+	req := &controllerv1.AlterPartitionsRequest{BrokerId: b.ID,
+		BrokerEpoch: b.Epoch, Damaged: []*controllerv1.DamagedReplica{{
+			TopicId: w.topicID(name), PartitionId: index, PartitionEpoch: int32(o.number("partition-epoch",
+				int(was.PartitionEpoch))),
+			Cut: o.has("cut"), Repair: o.has("repair"), Successors: toIDs(w.t, o.list("successors")),
+		}}}
 	return commit(w, AlterPartitions(w.img, w.env, req), w.alterReply)
 }
 
@@ -208,7 +214,8 @@ func (w *world) alterReply(r *controllerv1.AlterPartitionsResponse) string {
 			continue
 		}
 		fmt.Fprintf(&b, "%s-%d: leader %d, leader epoch %d, isr %v, partition epoch %d%s\n", w.topicName(p.GetTopicId()),
-			p.GetPartitionId(), p.GetLeader(), p.GetLeaderEpoch(), p.GetIsr(), p.GetPartitionEpoch(), when(p.GetRecovering(), ", recovering"))
+			p.GetPartitionId(), p.GetLeader(), p.GetLeaderEpoch(), p.GetIsr(),
+			p.GetPartitionEpoch(), when(p.GetRecovering(), ", recovering"))
 	}
 	return b.String()
 }

@@ -65,7 +65,8 @@ func refuseTokens(img *fsm.Image, env *Env) *Refusal {
 		return refused
 	}
 	if env.Defaults.Tokens.SecretKey == "" {
-		return refusal(tokensDisabled, "delegation tokens need delegation.token.secret.key in the configuration of every quorum node")
+		return refusal(tokensDisabled,
+			"delegation tokens need delegation.token.secret.key in the configuration of every quorum node")
 	}
 	return nil
 }
@@ -91,7 +92,8 @@ func CreateDelegationToken(img *fsm.Image, env *Env, req *controllerv1.CreateDel
 			"invalid renewer %.60q; expected User:name", req.GetRenewers()[i])
 	}
 	if n := len(req.GetRenewers()); n > fsm.MaxRenewers {
-		return refuse[*controllerv1.CreateDelegationTokenResponse](invalidACL, "the token has %d renewers, but the limit is %d", n, fsm.MaxRenewers)
+		return refuse[*controllerv1.CreateDelegationTokenResponse](invalidACL,
+			"the token has %d renewers, but the limit is %d", n, fsm.MaxRenewers)
 	}
 	if refused := refuseFull("delegation tokens", img.NumTokens()+1, fsm.MaxTokens); refused != nil {
 		return Decision[*controllerv1.CreateDelegationTokenResponse]{Refused: refused}
@@ -110,9 +112,11 @@ func CreateDelegationToken(img *fsm.Image, env *Env, req *controllerv1.CreateDel
 	}
 	stored, err := withCredentials(env.Defaults.Tokens.SecretKey, t)
 	if err != nil {
-		return refuse[*controllerv1.CreateDelegationTokenResponse](controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "%v", err)
+		return refuse[*controllerv1.CreateDelegationTokenResponse](controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR,
+			"%v", err)
 	}
-	batches, refused := env.oneBatch(img, reason("token_created", "delegation token %s of %s was created", id, owner), []*metadatav1.Record{tokenRecord(stored)})
+	batches, refused := env.oneBatch(img, reason("token_created", "delegation token %s of %s was created", id, owner),
+		[]*metadatav1.Record{tokenRecord(stored)})
 	if refused != nil {
 		return Decision[*controllerv1.CreateDelegationTokenResponse]{Refused: refused}
 	}
@@ -128,7 +132,8 @@ const (
 // refuseTokenExcess checks those limits for a new token. names are its owner and its renewers.
 func refuseTokenExcess(img *fsm.Image, requester string, names []string) *Refusal {
 	if n := len(strings.Join(names, "")); n > maxTokenNameBytes {
-		return refusal(invalidACL, "the names of the token's owner and renewers have %d bytes, but the limit is %d", n, maxTokenNameBytes)
+		return refusal(invalidACL, "the names of the token's owner and renewers have %d bytes, but the limit is %d",
+			n, maxTokenNameBytes)
 	}
 	if img.NumTokens() < maxTokensPerRequester {
 		return nil
@@ -140,7 +145,8 @@ func refuseTokenExcess(img *fsm.Image, requester string, names []string) *Refusa
 		}
 	}
 	if n >= maxTokensPerRequester {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "%s has requested %d delegation tokens, which is the limit; expire some of them", requester, n)
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
+			"%s has requested %d delegation tokens, which is the limit; expire some of them", requester, n)
 	}
 	return nil
 }
@@ -159,14 +165,16 @@ func (e *Env) namedToken(img *fsm.Image, proof []byte, id string) (*fsm.Token, *
 		if t, ok := img.Token(id); ok {
 			return t, nil
 		}
-		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_NOT_FOUND, "there is no delegation token %.60q", id)
+		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_NOT_FOUND,
+			"there is no delegation token %.60q", id)
 	}
 	for t := range img.Tokens() {
 		if !hmac.Equal(TokenHMAC(e.Defaults.Tokens.SecretKey, t.ID), proof) {
 			continue
 		}
 		if who := e.Cause.GetPrincipal(); t.Owner != who && !slices.Contains(t.Renewers, who) {
-			return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_OWNER_MISMATCH, "%s is neither the owner nor a renewer of the delegation token", who)
+			return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_OWNER_MISMATCH,
+				"%s is neither the owner nor a renewer of the delegation token", who)
 		}
 		return t, nil
 	}
@@ -209,7 +217,8 @@ func ExpireDelegationToken(img *fsm.Image, env *Env, req *controllerv1.ExpireDel
 	switch ms := req.GetExpiryPeriodMs(); {
 	case refused != nil:
 	case ms < 0:
-		batches, refused = env.oneBatch(img, reason("token_removed", "delegation token %s of %s was expired by request", t.ID, t.Owner), []*metadatav1.Record{removedToken(t.ID)})
+		batches, refused = env.oneBatch(img, reason("token_removed", "delegation token %s of %s was expired by request",
+			t.ID, t.Owner), []*metadatav1.Record{removedToken(t.ID)})
 	default:
 		if refused = env.refuseExpired(t); refused == nil {
 			batches, expiry, refused = env.expireAt(img, t, ms)
@@ -237,7 +246,8 @@ func (e *Env) expireAt(img *fsm.Image, t *fsm.Token, periodMs int64) ([]*metadat
 	}
 	record := t.Record()
 	record.ExpiryTimeMs = expiry
-	batches, refused := e.oneBatch(img, reason("token_renewed", "delegation token %s of %s now expires at %s", t.ID, t.Owner, instant(expiry)), []*metadatav1.Record{tokenRecord(record)})
+	batches, refused := e.oneBatch(img, reason("token_renewed", "delegation token %s of %s now expires at %s",
+		t.ID, t.Owner, instant(expiry)), []*metadatav1.Record{tokenRecord(record)})
 	return batches, expiry, refused
 }
 
@@ -247,7 +257,8 @@ func expired(t *fsm.Token, nowMs int64) bool { return t.MaxTimeMs < nowMs || t.E
 
 func (e *Env) refuseExpired(t *fsm.Token) *Refusal {
 	if expired(t, e.Now.UnixMilli()) {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_EXPIRED, "delegation token %s expired at %s", t.ID, instant(t.ExpiryTimeMs))
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_EXPIRED, "delegation token %s expired at %s",
+			t.ID, instant(t.ExpiryTimeMs))
 	}
 	return nil
 }
@@ -279,7 +290,8 @@ func RemoveExpiredTokens(img *fsm.Image, env *Env) Decision[bool] {
 // ListDelegationTokens returns the tokens of the given owners, or all tokens if the request names no owner.
 func ListDelegationTokens(img *fsm.Image, env *Env, req *controllerv1.ListDelegationTokensRequest) Decision[*controllerv1.ListDelegationTokensResponse] {
 	if env.Defaults.Tokens.SecretKey == "" {
-		return refuse[*controllerv1.ListDelegationTokensResponse](tokensDisabled, "delegation tokens need delegation.token.secret.key in the configuration of every quorum node")
+		return refuse[*controllerv1.ListDelegationTokensResponse](tokensDisabled,
+			"delegation tokens need delegation.token.secret.key in the configuration of every quorum node")
 	}
 	reply := &controllerv1.ListDelegationTokensResponse{}
 	for t := range img.Tokens() {
@@ -304,7 +316,8 @@ func withCredentials(secret fsm.Secret, t *metadatav1.DelegationToken) (*metadat
 		}
 		stored, server := scramKeys(m, salted)
 		t.Credentials = append(t.Credentials, &metadatav1.UserScramCredential{
-			Name: t.GetTokenId(), Mechanism: int32(m), Salt: salt, StoredKey: stored, ServerKey: server, Iterations: scramIterationsMin,
+			Name: t.GetTokenId(), Mechanism: int32(m), Salt: salt,
+			StoredKey: stored, ServerKey: server, Iterations: scramIterationsMin,
 		})
 	}
 	return t, nil

@@ -17,7 +17,8 @@ func tokenWorld(t *testing.T, records ...*metadatav1.Record) *world {
 		return w
 	}
 	var err error
-	if w.img, _, err = fsm.FoldBatches(w.img, []*metadatav1.Batch{{TimeMs: w.env.Now.UnixMilli(), Records: records}}, 1); err != nil {
+	w.img, _, err = fsm.FoldBatches(w.img, []*metadatav1.Batch{{TimeMs: w.env.Now.UnixMilli(), Records: records}}, 1)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return w
@@ -28,13 +29,15 @@ func TestTokenCredentialsAreStoredAndNeverShown(t *testing.T) {
 	created := CreateDelegationToken(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{})
 	commit(w, created, nil)
 	id := created.Reply.GetToken().GetTokenId()
-	commit(w, RenewDelegationToken(w.img, w.env, &controllerv1.RenewDelegationTokenRequest{TokenId: id, RenewPeriodMs: 5}), nil)
+	commit(w,
+		RenewDelegationToken(w.img, w.env, &controllerv1.RenewDelegationTokenRequest{TokenId: id, RenewPeriodMs: 5}), nil)
 	token, _ := w.img.Token(id)
 	if len(token.Credentials) != 2 {
 		t.Errorf("%d credentials, want 2", len(token.Credentials))
 	}
 	shown := fmt.Sprint(
-		created.Reply, fsm.Redacted(tokenRecord(token.Record())), ListDelegationTokens(w.img, w.env, &controllerv1.ListDelegationTokensRequest{}).Reply,
+		created.Reply, fsm.Redacted(tokenRecord(token.Record())), ListDelegationTokens(w.img,
+			w.env, &controllerv1.ListDelegationTokensRequest{}).Reply,
 		WithDryRun(CreateDelegationToken)(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{ValidateOnly: true}).Reply,
 	)
 	if strings.Contains(shown, "server_key") {
@@ -45,7 +48,8 @@ func TestTokenCredentialsAreStoredAndNeverShown(t *testing.T) {
 func TestOneUserCannotFillTheMetadataWithTokens(t *testing.T) {
 	var records []*metadatav1.Record
 	for i := range maxTokensPerRequester {
-		records = append(records, tokenRecord(&metadatav1.DelegationToken{TokenId: fmt.Sprint(i), Owner: "User:a", Requester: "User:greedy"}))
+		records = append(records,
+			tokenRecord(&metadatav1.DelegationToken{TokenId: fmt.Sprint(i), Owner: "User:a", Requester: "User:greedy"}))
 	}
 	w := tokenWorld(t, records...)
 	for _, c := range []struct {
@@ -53,7 +57,9 @@ func TestOneUserCannotFillTheMetadataWithTokens(t *testing.T) {
 		refused            bool
 	}{{"User:greedy", "b", true}, {"User:a", "b", false}, {"User:a", strings.Repeat("b", maxTokenNameBytes), true}} {
 		w.env.Cause = &metadatav1.Cause{Principal: c.requester}
-		if d := CreateDelegationToken(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{Renewers: []string{"User:" + c.renewer}}); (d.Refused != nil) != c.refused {
+		d := CreateDelegationToken(w.img, w.env,
+			&controllerv1.CreateDelegationTokenRequest{Renewers: []string{"User:" + c.renewer}})
+		if (d.Refused != nil) != c.refused {
 			t.Errorf("%s: got %v", c.requester, d.Refused)
 		}
 	}

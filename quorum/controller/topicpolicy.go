@@ -53,9 +53,11 @@ func (r TopicRules) Validate(t NewTopic) error {
 	case r.MaxPartitions > 0 && t.NumPartitions > r.MaxPartitions:
 		return violation("%d partitions exceed create.topic.policy.max.partitions=%d", t.NumPartitions, r.MaxPartitions)
 	case r.MinReplicationFactor > 0 && t.ReplicationFactor < r.MinReplicationFactor:
-		return violation("replication factor %d is below create.topic.policy.min.replication.factor=%d", t.ReplicationFactor, r.MinReplicationFactor)
+		return violation("replication factor %d is below create.topic.policy.min.replication.factor=%d",
+			t.ReplicationFactor, r.MinReplicationFactor)
 	case r.MaxReplicationFactor > 0 && t.ReplicationFactor > r.MaxReplicationFactor:
-		return violation("replication factor %d is above create.topic.policy.max.replication.factor=%d", t.ReplicationFactor, r.MaxReplicationFactor)
+		return violation("replication factor %d is above create.topic.policy.max.replication.factor=%d",
+			t.ReplicationFactor, r.MaxReplicationFactor)
 	case r.NamePattern != nil && !r.NamePattern.MatchString(t.Name):
 		return violation("the name does not match create.topic.policy.name.pattern %s", r.NamePattern)
 	}
@@ -75,5 +77,6 @@ func (e *Env) checkPolicy(t NewTopic) *controllerv1.Error {
 	case errors.As(err, &violation):
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "topic %.60q: %s", t.Name, violation.Message)
 	}
-	return itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "topic %.60q: the policy failed: %v", t.Name, err)
+	return itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "topic %.60q: the policy failed: %v",
+		t.Name, err)
 }

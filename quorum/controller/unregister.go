@@ -59,7 +59,8 @@ func (e *Env) denyBroker(img *fsm.Image, id int32) (denial *metadatav1.Record, o
 	}
 	name := e.Certificates.BrokerName(id)
 	if _, shared := img.Controller(id); shared {
-		return nil, fmt.Sprintf("quorum node %d may use the same one; if it does not, or once it is removed, run `skiff pki deny %s`", id, name)
+		return nil, fmt.Sprintf(
+			"quorum node %d may use the same one; if it does not, or once it is removed, run `skiff pki deny %s`", id, name)
 	}
 	denial, refused := e.denialRecord(img, fsm.Denial{Name: name, Reason: "the broker was unregistered"})
 	if refused != nil {

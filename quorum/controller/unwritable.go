@@ -11,11 +11,12 @@ import (
 
 // reportsUnwritableChange reports whether a heartbeat has other unwritable directories than the registration.
 func reportsUnwritableChange(b *fsm.Broker, req *controllerv1.SessionRequest) bool {
-	return req.GetDiskHung() != b.DiskHung || !slices.Equal(among(b.Directories, req.GetUnwritableDirectories()), b.UnwritableDirectories)
+	return req.GetDiskHung() != b.DiskHung ||
+		!slices.Equal(among(b.Directories, req.GetUnwritableDirectories()), b.UnwritableDirectories)
 }
 
-// mayBeReplaced reports whether [RemoveUnwritable] can take leaderships from b. A hung disk keeps a broker from applying
-// that change, so the heartbeat response warns it.
+// mayBeReplaced reports whether [RemoveUnwritable] can take leaderships from b. A hung disk keeps a broker from
+// applying that change, so the heartbeat response warns it.
 func mayBeReplaced(img *fsm.Image, b *fsm.Broker) bool {
 	if len(b.UnwritableDirectories) == 0 {
 		return false
@@ -28,12 +29,13 @@ func mayBeReplaced(img *fsm.Image, b *fsm.Broker) bool {
 	return false
 }
 
-// RemoveUnwritable is the periodic task that removes the replicas in full or hung directories from their ISRs, and elects
-// new leaders (docs/internals/design/replication.md#unwritable-disks). A replica leaves only if min.insync.replicas
-// other members can write, so every election is clean. Leaders add it again when its broker withdraws the report.
+// RemoveUnwritable is the periodic task that removes the replicas in full or hung directories from their ISRs, and
+// elects new leaders (docs/internals/design/replication.md#unwritable-disks). A replica leaves only if
+// min.insync.replicas other members can write, so every election is clean.
+// Leaders add it again when its broker withdraws the report.
 //
-// It is periodic because many events can allow a removal: a follower catches up, a config changes, a topic is created. One
-// run visits the partitions of one broker, so that a cluster of full disks does not keep the controller busy.
+// It is periodic because many events can allow a removal: a follower catches up, a config changes, a topic is created.
+// One run visits the partitions of one broker, so that a cluster of full disks does not keep the controller busy.
 func RemoveUnwritable(img *fsm.Image, env *Env) Decision[bool] {
 	if env.Now.Sub(env.Liveness.since) < fsm.UnwritableGrace {
 		return Decision[bool]{} // the previous controller may have recorded only the first of several reports

@@ -72,7 +72,8 @@ func (r *UsageReports) of(img *fsm.Image, broker int32) *usageReport {
 	return report
 }
 
-// Missing returns the unfenced brokers without a complete report. They are starting, or have not yet noticed a failover.
+// Missing returns the unfenced brokers without a complete report.
+// They are starting, or have not yet noticed a failover.
 func (r *UsageReports) Missing(img *fsm.Image) []int32 {
 	var missing []int32
 	for b := range img.Brokers() {
@@ -113,7 +114,8 @@ func ReportUsage(img *fsm.Image, env *Env, req *controllerv1.ReportUsageRequest)
 	err := checkUsage(req.GetDirectories(), req.GetTopics(), maxUsageReplicas)
 	if err == nil && !req.GetReplace() {
 		// The sequence is equal if the broker retries a request. Storing it again changes nothing.
-		if was == nil || was.epoch != req.GetBrokerEpoch() || req.GetSequence() != was.sequence && req.GetSequence() != was.sequence+1 {
+		if was == nil || was.epoch != req.GetBrokerEpoch() ||
+			req.GetSequence() != was.sequence && req.GetSequence() != was.sequence+1 {
 			return Decision[*controllerv1.ReportUsageResponse]{Reply: &controllerv1.ReportUsageResponse{StartOver: true}}
 		}
 		if len(was.sizes) > maxReportReplicas {
@@ -233,7 +235,8 @@ func (s UsageSnapshot) Page(first int32) *controllerv1.DescribeUsageResponse {
 			break
 		}
 		replicas += len(s[id].Sizes)
-		page.Brokers = append(page.Brokers, &controllerv1.BrokerUsage{BrokerId: id, Directories: s[id].Directories, Topics: topicUsages(s[id].Sizes)})
+		page.Brokers = append(page.Brokers,
+			&controllerv1.BrokerUsage{BrokerId: id, Directories: s[id].Directories, Topics: topicUsages(s[id].Sizes)})
 	}
 	return page
 }

@@ -87,7 +87,8 @@ func (req VoterChange) check(img *fsm.Image, s membership.State) *Refusal {
 func (req VoterChange) checkRemoval(s membership.State) *Refusal {
 	id := req.Target.ID
 	if !req.OnlyDirectory.IsZero() && !s.Has(membership.ID{NodeID: id, Directory: req.OnlyDirectory}) {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_VOTER_NOT_FOUND, "quorum node %d does not have directory %s", id, req.OnlyDirectory)
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_VOTER_NOT_FOUND, "quorum node %d does not have directory %s",
+			id, req.OnlyDirectory)
 	}
 	if err := s.CheckRemoval(id, req.AcceptNoMargin); err != nil {
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%v", err)
@@ -106,16 +107,19 @@ func (req VoterChange) checkAddition(s membership.State) *Refusal {
 		return NoSuchVoter(id)
 	case !req.Replace && known && taken:
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_VOTER,
-			"node %d already votes with directory %s; choose another node.id, or run `skiff quorum replace %d@%s`", id, other.Directory, id, req.Target.Address)
+			"node %d already votes with directory %s; choose another node.id, or run `skiff quorum replace %d@%s`",
+			id, other.Directory, id, req.Target.Address)
 	case !known && s.Count(func(m membership.Member) bool { return !m.Leaving }) >= MaxVoters:
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the quorum has reached its limit of %d voters", MaxVoters)
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			"the quorum has reached its limit of %d voters", MaxVoters)
 	}
 	return nil
 }
 
 // NoSuchVoter returns the error for replacing a node id that the quorum does not have.
 func NoSuchVoter(id int32) *Refusal {
-	return refusal(controllerv1.ErrorCode_ERROR_CODE_VOTER_NOT_FOUND, "the quorum has no node %d; to add it, run `skiff quorum add %d@HOST:PORT`", id, id)
+	return refusal(controllerv1.ErrorCode_ERROR_CODE_VOTER_NOT_FOUND,
+		"the quorum has no node %d; to add it, run `skiff quorum add %d@HOST:PORT`", id, id)
 }
 
 func (req VoterChange) reason() *metadatav1.Reason {

@@ -30,7 +30,9 @@ func TestBrokerWalkCoverage(t *testing.T) {
 	for seed := range uint64(60) {
 		newBrokerWalk(t, rand.New(rand.NewPCG(seed, 5)).IntN, met).walk(40)
 	}
-	for _, what := range []string{"a directory failed", "all failed", "drained leads", "held fenced", "kept its records", "wholly cordoned"} {
+	for _, what := range []string{
+		"a directory failed", "all failed", "drained leads", "held fenced", "kept its records", "wholly cordoned",
+	} {
 		if met[what] == 0 {
 			t.Errorf("the walks never met: %s; %v", what, met)
 		}
@@ -41,7 +43,9 @@ func TestBrokerWalkCoverage(t *testing.T) {
 func TestBrokerWalkFindsPlantedFaults(t *testing.T) {
 	for name, spoil := range map[string]func(*fsm.Broker) *metadatav1.BrokerRegistrationChange{
 		"a directory fails and no leader moves": func(*fsm.Broker) *metadatav1.BrokerRegistrationChange {
-			return &metadatav1.BrokerRegistrationChange{Directories: &metadatav1.DirectoryIDs{}, CordonedDirectories: &metadatav1.DirectoryIDs{}}
+			return &metadatav1.BrokerRegistrationChange{
+				Directories: &metadatav1.DirectoryIDs{}, CordonedDirectories: &metadatav1.DirectoryIDs{},
+			}
 		},
 		"a broker is drained and no leader moves": func(*fsm.Broker) *metadatav1.BrokerRegistrationChange {
 			return &metadatav1.BrokerRegistrationChange{Hold: metadatav1.BrokerHold_BROKER_HOLD_DRAINED.Enum()}
@@ -132,7 +136,9 @@ func (w *brokerWalk) step() {
 		commit(w.world, BalanceLeaders(w.img, w.env), nil)
 		commit(w.world, ElectLeaderless(w.img, w.env), nil)
 	case 13:
-		kind := []controllerv1.ElectionType{controllerv1.ElectionType_ELECTION_TYPE_PREFERRED, controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN}[w.pick(2)]
+		kind := []controllerv1.ElectionType{
+			controllerv1.ElectionType_ELECTION_TYPE_PREFERRED, controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN,
+		}[w.pick(2)]
 		commit(w.world, ElectLeaders(w.img, w.env, &controllerv1.ElectLeadersRequest{Type: kind}), nil)
 	case 14:
 		w.create()
@@ -169,7 +175,8 @@ func (w *brokerWalk) beat(id int32, say func(*controllerv1.SessionRequest)) {
 		return
 	}
 	req := &controllerv1.SessionRequest{
-		BrokerId: id, BrokerEpoch: b.Epoch, MetadataOffset: w.img.AppliedOffset(), CordonedDirectories: directoryIDs(b.CordonedDirectories).GetUuids(),
+		BrokerId: id, BrokerEpoch: b.Epoch, MetadataOffset: w.img.AppliedOffset(),
+		CordonedDirectories: directoryIDs(b.CordonedDirectories).GetUuids(),
 	}
 	say(req)
 	w.heartbeat(req)
@@ -214,8 +221,10 @@ func (w *brokerWalk) assign(id int32) {
 	req := &controllerv1.AssignReplicasRequest{BrokerId: id, BrokerEpoch: b.Epoch}
 	for p := range w.img.PartitionsOf(id) {
 		if w.pick(2) == 0 {
-			place := append([][]byte{fsm.LostDirectory.Bytes()}, walkDirectory(id, 0), walkDirectory(id, 1), walkDirectory(id, 0), walkDirectory(id, 1))[w.pick(5)]
-			req.Replicas = append(req.Replicas, &controllerv1.ReplicaAssignmentToDirectory{TopicId: p.Topic.Bytes(), PartitionId: p.Partition, Directory: place})
+			place := append([][]byte{fsm.LostDirectory.Bytes()}, walkDirectory(id, 0),
+				walkDirectory(id, 1), walkDirectory(id, 0), walkDirectory(id, 1))[w.pick(5)]
+			req.Replicas = append(req.Replicas,
+				&controllerv1.ReplicaAssignmentToDirectory{TopicId: p.Topic.Bytes(), PartitionId: p.Partition, Directory: place})
 		}
 	}
 	d := AssignReplicas(w.img, w.env, req)
@@ -235,13 +244,17 @@ func (w *brokerWalk) alter() {
 				continue
 			}
 			leader, _ := w.img.Broker(p.Leader)
-			item := &controllerv1.AlterPartition{TopicId: topic.ID().Bytes(), PartitionId: i, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch}
+			item := &controllerv1.AlterPartition{
+				TopicId: topic.ID().Bytes(), PartitionId: i, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch,
+			}
 			for _, id := range p.Replicas {
 				if id == p.Leader || w.pick(4) > 0 {
 					item.NewIsr = append(item.NewIsr, &controllerv1.ISRMember{BrokerId: id, BrokerEpoch: -1})
 				}
 			}
-			req := &controllerv1.AlterPartitionsRequest{BrokerId: leader.ID, BrokerEpoch: leader.Epoch, Partitions: []*controllerv1.AlterPartition{item}}
+			req := &controllerv1.AlterPartitionsRequest{
+				BrokerId: leader.ID, BrokerEpoch: leader.Epoch, Partitions: []*controllerv1.AlterPartition{item},
+			}
 			commit(w.world, AlterPartitions(w.img, w.env, req), nil)
 		}
 	}
@@ -258,7 +271,8 @@ func (w *brokerWalk) hold(id int32) {
 	if !again.Reply.GetAlready() || len(again.Batches) > 0 {
 		w.t.Fatalf("hold %v again: %v", req, again.Batches)
 	}
-	if n := again.Reply.GetRemainingLeaders(); req.GetHold() == metadatav1.BrokerHold_BROKER_HOLD_DRAINED && int(n) != w.img.NumLedBy(id) {
+	n := again.Reply.GetRemainingLeaders()
+	if req.GetHold() == metadatav1.BrokerHold_BROKER_HOLD_DRAINED && int(n) != w.img.NumLedBy(id) {
 		w.t.Fatalf("broker %d leads %d, but the reply has %d", id, w.img.NumLedBy(id), n)
 	}
 }
@@ -282,7 +296,8 @@ func (w *brokerWalk) create() {
 		{Key: "unclean.leader.election.enable", Value: proto.String(fmt.Sprint(w.pick(4) == 0))},
 		{Key: "min.insync.replicas", Value: proto.String(fmt.Sprint(min(1+w.pick(2), factor)))},
 	}
-	commit(w.world, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
+	commit(w.world,
+		CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
 	if made, ok := w.img.TopicByName(name); ok {
 		for _, p := range made.Partitions() {
 			w.takes(p.Replicas)
@@ -362,7 +377,8 @@ func (w *brokerWalk) partitionViolation(id fsm.PartitionID, p *fsm.Partition) st
 		if was.DirectoryOf(eligible) == fsm.LostDirectory {
 			continue // its log was there and could not be opened; now it can
 		}
-		if b, ok := w.before.Broker(eligible); ok && slices.Contains(was.ELR, eligible) && !b.Online(was.DirectoryOf(eligible)) && p.DirectoryOf(eligible) != was.DirectoryOf(eligible) {
+		if b, ok := w.before.Broker(eligible); ok && slices.Contains(was.ELR, eligible) &&
+			!b.Online(was.DirectoryOf(eligible)) && p.DirectoryOf(eligible) != was.DirectoryOf(eligible) {
 			return fmt.Sprintf("broker %d is eligible with a recreated log", eligible)
 		}
 	}

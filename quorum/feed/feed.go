@@ -159,8 +159,8 @@ func (f *Feed) Changed() <-chan struct{} {
 	return f.changed
 }
 
-// Containing returns the entry with the record at a metadata offset, or nil if the ring does not have it. The entry must
-// not be changed.
+// Containing returns the entry with the record at a metadata offset, or nil if the ring does not have it. The entry
+// must not be changed.
 func (f *Feed) Containing(offset int64) *controllerv1.EntryApplied {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -240,8 +240,8 @@ type Snapshot struct {
 	err    error
 }
 
-// Snapshot returns a snapshot recent enough that the feed still has all later entries. It reuses the snapshot of other readers if
-// possible. The caller must call Release.
+// Snapshot returns a snapshot recent enough that the feed still has all later entries. It reuses the snapshot of other
+// readers if possible. The caller must call Release.
 func (f *Feed) Snapshot(ctx context.Context) (*Snapshot, error) {
 	s, err := f.acquire()
 	if err != nil {

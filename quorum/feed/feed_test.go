@@ -45,7 +45,8 @@ func (p *publisher) publish(records, size int) {
 	b := &metadatav1.Batch{TimeMs: 1}
 	for i := range records {
 		b.Records = append(b.Records, &metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
-			ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER, Key: fmt.Sprintf("k%d", i), Value: proto.String("v"),
+			ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER, Key: fmt.Sprintf("k%d",
+				i), Value: proto.String("v"),
 		}}})
 	}
 	first := p.img.NextOffset()
@@ -141,9 +142,10 @@ func TestResetEndsCursors(t *testing.T) {
 func TestGapEndsCursors(t *testing.T) {
 	p := newPublisher(t, Options{})
 	c := p.feed.Cursor(1)
-	p.img, _, _ = fsm.FoldBatches(p.img, []*metadatav1.Batch{{TimeMs: 1, Records: []*metadatav1.Record{{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
-		ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER, Key: "k", Value: proto.String("v"),
-	}}}}}}, 1)
+	p.img, _, _ = fsm.FoldBatches(p.img, []*metadatav1.Batch{{TimeMs: 1,
+		Records: []*metadatav1.Record{{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
+			ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER, Key: "k", Value: proto.String("v"),
+		}}}}}}, 1)
 	p.publish(1, 10)
 	if _, err := c.Next(t.Context()); !errors.Is(err, ErrReset) {
 		t.Fatal(err)

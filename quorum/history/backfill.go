@@ -98,7 +98,8 @@ func (f *Backfiller) fillDue(ctx context.Context) {
 			return
 		}
 		if err == nil {
-			f.cfg.Logger.Info("copied missing history entries from a peer", "first_metadata_offset", h.From, "last_metadata_offset", h.Next-1)
+			f.cfg.Logger.Info("copied missing history entries from a peer",
+				"first_metadata_offset", h.From, "last_metadata_offset", h.Next-1)
 			continue
 		}
 		f.recordFailure(h, err)
@@ -134,7 +135,8 @@ func (f *Backfiller) recordFailure(h Hole, err error) {
 	f.failures[h.From] = r
 	f.mu.Unlock()
 	if changed {
-		f.cfg.Logger.Warn("could not copy missing history entries from peers", "first_metadata_offset", h.From, "last_metadata_offset", h.Next-1, "reason", err, "next_attempt", r.pause.String())
+		f.cfg.Logger.Warn("could not copy missing history entries from peers", "first_metadata_offset", h.From,
+			"last_metadata_offset", h.Next-1, "reason", err, "next_attempt", r.pause.String())
 	}
 }
 

@@ -54,7 +54,8 @@ func (l *Log) noteDamage(s segment, err error) bool {
 	}
 	l.mu.Unlock()
 	if same && changed {
-		l.o.Logger.Error("history segment is damaged; skipping its remaining entries", "path", s.path, "last_valid_metadata_offset", found.next-1, "error", err)
+		l.o.Logger.Error("history segment is damaged; skipping its remaining entries",
+			"path", s.path, "last_valid_metadata_offset", found.next-1, "error", err)
 	}
 	return changed || !same
 }

@@ -48,7 +48,8 @@ func TestDamageIsAHoleThatCanBeFilled(t *testing.T) {
 			if len(holes) != 1 || holes[0].From < victim.First || holes[0].Next != victim.Next {
 				t.Fatalf("holes %v, want one within %d to %d", holes, victim.First, victim.Next)
 			}
-			if _, err := h.lack.At(t.Context(), holes[0].Next-1); holes[0].Next-1 > holes[0].From && !errors.Is(err, ErrNotKept) {
+			_, err := h.lack.At(t.Context(), holes[0].Next-1)
+			if holes[0].Next-1 > holes[0].From && !errors.Is(err, ErrNotKept) {
 				t.Errorf("within the hole: %v", err)
 			}
 			h.hole = holes[0]
@@ -86,7 +87,8 @@ func TestDamageOfTheSegmentThatIsWrittenEndsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, w := feed.New(feed.Options{}), newWriter(t, 1)
 		f.Reset(w.img)
-		r, end := recording(t, Options{Dir: t.TempDir(), MaxAge: 100 * 365 * 24 * time.Hour}, f) // the entries' timestamps are in 1970
+		// The entries' timestamps are in 1970.
+		r, end := recording(t, Options{Dir: t.TempDir(), MaxAge: 100 * 365 * 24 * time.Hour}, f)
 		must(t, r.Sync(t.Context()))
 		f.Publish(w.claim(101, 1), w.img)
 		for range 5 {

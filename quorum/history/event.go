@@ -118,7 +118,8 @@ func changesOf(d *fsm.Delta, before, after *fsm.Image, f Filter) []*quorumv1.His
 		list = append(list, topicChanges(t, f)...)
 	}
 	for _, c := range d.Configs {
-		if f.all() || c == fsm.TopicResource(f.Topic) || slices.ContainsFunc(f.Brokers, func(id int32) bool { return c == fsm.BrokerResource(fmt.Sprint(id)) }) {
+		if f.all() || c == fsm.TopicResource(f.Topic) ||
+			slices.ContainsFunc(f.Brokers, func(id int32) bool { return c == fsm.BrokerResource(fmt.Sprint(id)) }) {
 			list = append(list, configChange(c, before, after))
 		}
 	}
@@ -289,7 +290,8 @@ func quorumChanges(d *fsm.Delta, before, after *fsm.Image) []*quorumv1.HistoryCh
 	}
 	// Skip claims that keep the epoch: the controller repeats its claim only to prove that it still leads.
 	if claim, ok := after.Claim(); ok && d.Claimed && before.ControllerEpoch() != after.ControllerEpoch() {
-		add("claim", fmt.Sprint(claim.NodeID), fmt.Sprintf("quorum node %d is the active controller, controller epoch %d", claim.NodeID, after.ControllerEpoch()))
+		add("claim", fmt.Sprint(claim.NodeID),
+			fmt.Sprintf("quorum node %d is the active controller, controller epoch %d", claim.NodeID, after.ControllerEpoch()))
 	}
 	if d.ProducerIDs {
 		add("producer ids", "", fmt.Sprintf("producer ids below %d are allocated", after.NextProducerID()))
@@ -304,7 +306,8 @@ func quorumChanges(d *fsm.Delta, before, after *fsm.Image) []*quorumv1.HistoryCh
 func formatPartitionChange(old, now *fsm.Partition) string {
 	var parts []string
 	if old.Leader != now.Leader || old.LeaderEpoch != now.LeaderEpoch {
-		parts = append(parts, fmt.Sprintf("leader %s -> %s (leader epoch %d -> %d)", formatLeader(old.Leader), formatLeader(now.Leader), old.LeaderEpoch, now.LeaderEpoch))
+		parts = append(parts, fmt.Sprintf("leader %s -> %s (leader epoch %d -> %d)",
+			formatLeader(old.Leader), formatLeader(now.Leader), old.LeaderEpoch, now.LeaderEpoch))
 	}
 	for _, l := range []struct {
 		name     string

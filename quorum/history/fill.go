@@ -84,7 +84,8 @@ func (f *Fill) Complete() bool { return f.Next() == f.hole.Next }
 // Add adds a piece, which must contain the offset Next. Entries outside the missing range are skipped.
 func (f *Fill) Add(p Piece) error {
 	if p.First > f.Next() || p.Next <= f.Next() {
-		return fmt.Errorf("%w: got metadata offsets %d to %d, want a range that includes %d", ErrMismatch, p.First, p.Next-1, f.Next())
+		return fmt.Errorf("%w: got metadata offsets %d to %d, want a range that includes %d",
+			ErrMismatch, p.First, p.Next-1, f.Next())
 	}
 	entries, err := p.Entries()
 	if err != nil {
@@ -182,7 +183,8 @@ func (f *Fill) Verify() error {
 		return err
 	}
 	if !f.Complete() {
-		return fmt.Errorf("%w: the entries stop before metadata offset %d, but the hole ends at %d", ErrMismatch, f.Next(), f.hole.Next-1)
+		return fmt.Errorf("%w: the entries stop before metadata offset %d, but the hole ends at %d",
+			ErrMismatch, f.Next(), f.hole.Next-1)
 	}
 	if got := f.image.Digest(); got != f.wantDigest {
 		return fmt.Errorf("%w: got digest %s at metadata offset %d, want %s", ErrMismatch, got, f.hole.Next, f.wantDigest)

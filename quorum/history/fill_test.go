@@ -27,7 +27,8 @@ type holed struct {
 func newHoled(t *testing.T, n int) holed {
 	t.Helper()
 	w := newWriter(t, 1)
-	h := holed{w: w, whole: open(t, Options{Dir: t.TempDir(), SegmentBytes: 4000}), lack: open(t, Options{Dir: t.TempDir(), SegmentBytes: 4000})}
+	h := holed{w: w, whole: open(t, Options{Dir: t.TempDir(), SegmentBytes: 4000}), lack: open(t,
+		Options{Dir: t.TempDir(), SegmentBytes: 4000})}
 	must(t, h.whole.Begin(w.img), h.lack.Begin(w.img))
 	claim := w.claim(101, 1)
 	must(t, h.whole.Append(claim), h.lack.Append(claim))
@@ -95,7 +96,8 @@ func TestFilledHoleIsHistory(t *testing.T) {
 	again := open(t, h.lack.o)
 	wantAll(t, again, h.w)
 	must(t, again.Append(h.w.bulk(10)), again.Flush())
-	if removed, err := again.Retain(time.UnixMilli(h.w.timeMs).Add(365 * 24 * time.Hour)); err != nil || removed == 0 || len(again.Spans()) != 1 {
+	removed, err := again.Retain(time.UnixMilli(h.w.timeMs).Add(365 * 24 * time.Hour))
+	if err != nil || removed == 0 || len(again.Spans()) != 1 {
 		t.Errorf("%d segments removed, %v left: %v", removed, again.Spans(), err)
 	}
 }
@@ -159,14 +161,16 @@ func TestFalsePiecesFillNothing(t *testing.T) {
 		return with(i, h.frameOf(t, good[i], func(entries []*controllerv1.EntryApplied) { otherValue(t, entries[len(entries)-1]) }))
 	}
 	for name, pieces := range map[string][]Piece{
-		"a flipped bit":         with(middle, flip(good[middle])),
-		"another value":         forge(middle),
-		"another last value":    forge(len(good) - 1),
-		"a piece left out":      slices.Delete(slices.Clone(good), middle, middle+1),
-		"a piece twice":         slices.Insert(slices.Clone(good), middle, good[middle]),
-		"too few":               good[:middle],
-		"another order":         with(middle, good[middle+1]),
-		"an older epoch":        with(middle, h.frameOf(t, good[middle], func(e []*controllerv1.EntryApplied) { e[0].ControllerEpoch = 0 })),
+		"a flipped bit":      with(middle, flip(good[middle])),
+		"another value":      forge(middle),
+		"another last value": forge(len(good) - 1),
+		"a piece left out":   slices.Delete(slices.Clone(good), middle, middle+1),
+		"a piece twice":      slices.Insert(slices.Clone(good), middle, good[middle]),
+		"too few":            good[:middle],
+		"another order":      with(middle, good[middle+1]),
+		"an older epoch": with(middle, h.frameOf(t, good[middle], func(e []*controllerv1.EntryApplied) {
+			e[0].ControllerEpoch = 0
+		})),
 		"no entry at the start": good[1:],
 	} {
 		t.Run(strings.ReplaceAll(name, " ", "_"), func(t *testing.T) {
@@ -185,7 +189,8 @@ func TestFalsePiecesFillNothing(t *testing.T) {
 // A frame of the wrong length or kind is rejected before decoding.
 func TestCutFrameIsNoPiece(t *testing.T) {
 	frame := newHoled(t, 9).pieces(t)[0].Frame
-	for _, bad := range [][]byte{nil, frame[:frameHeadBytes], frame[:len(frame)-1], append(slices.Clone(frame), 0), appendFrame(nil, frameImageEnd, nil)} {
+	for _, bad := range [][]byte{nil, frame[:frameHeadBytes], frame[:len(frame)-1], append(slices.Clone(frame),
+		0), appendFrame(nil, frameImageEnd, nil)} {
 		if _, err := PieceOf(bad); err == nil {
 			t.Errorf("a frame of %d bytes was accepted", len(bad))
 		}

@@ -53,7 +53,8 @@ func readHead(r io.Reader) (head, error) {
 	case err != nil:
 		return head{}, err
 	case kind != frameHead || len(b) != headBytes:
-		return head{}, fmt.Errorf("first frame has kind %d and %d bytes, want a segment header of %d bytes", kind, len(b), headBytes)
+		return head{}, fmt.Errorf("first frame has kind %d and %d bytes, want a segment header of %d bytes",
+			kind, len(b), headBytes)
 	}
 	at := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
 	h := head{first: int64(at(0)), firstMs: int64(at(1)), lineage: fsm.LineageID{Number: at(2)}} //nolint:gosec // a bit-for-bit conversion

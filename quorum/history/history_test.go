@@ -28,7 +28,8 @@ type writer struct {
 func newWriter(t testing.TB, lineage byte) *writer {
 	t.Helper()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: uint64(lineage), UUID: fsm.UUID{lineage}}.Proto(), NextMetadataOffset: 1,
+		ClusterId: fsm.UUID{1}.String(),
+		Lineage:   fsm.LineageID{Number: uint64(lineage), UUID: fsm.UUID{lineage}}.Proto(), NextMetadataOffset: 1,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -69,11 +70,12 @@ func (w *writer) fold(envelope *metadatav1.Envelope, epoch int64) *controllerv1.
 
 func (w *writer) claim(node int32, epoch int64) *controllerv1.EntryApplied {
 	uuid := func(n byte) []byte { return append(make([]byte, 15), n) }
-	return w.fold(&metadatav1.Envelope{Format: 1, ClusterId: w.img.ClusterID(), Lineage: w.img.Lineage().ID.Proto(), Batches: []*metadatav1.Batch{
-		records(&metadatav1.Record{Kind: &metadatav1.Record_ControllerClaimed{ControllerClaimed: &metadatav1.ControllerClaimed{
-			NodeId: node, DirectoryId: uuid(1), IncarnationId: uuid(2), Nonce: uuid(3),
-		}}}),
-	}}, epoch)
+	return w.fold(&metadatav1.Envelope{Format: 1, ClusterId: w.img.ClusterID(),
+		Lineage: w.img.Lineage().ID.Proto(), Batches: []*metadatav1.Batch{
+			records(&metadatav1.Record{Kind: &metadatav1.Record_ControllerClaimed{ControllerClaimed: &metadatav1.ControllerClaimed{
+				NodeId: node, DirectoryId: uuid(1), IncarnationId: uuid(2), Nonce: uuid(3),
+			}}}),
+		}}, epoch)
 }
 
 func records(list ...*metadatav1.Record) *metadatav1.Batch {
@@ -212,7 +214,9 @@ func TestWhatIsNotKeptIsRefused(t *testing.T) {
 			t.Errorf("at %d: %v", next, err)
 		}
 	}
-	if _, err := l.At(t.Context(), 0); !strings.Contains(err.Error(), fmt.Sprintf("metadata offset -1 is not in the history, which has metadata offsets 0 to %d, %d to %d", gap-1, w.img.NextOffset()-1, w.img.NextOffset()-1)) {
+	if _, err := l.At(t.Context(), 0); !strings.Contains(err.Error(),
+		fmt.Sprintf("metadata offset -1 is not in the history, which has metadata offsets 0 to %d, %d to %d",
+			gap-1, w.img.NextOffset()-1, w.img.NextOffset()-1)) {
 		t.Error(err)
 	}
 }
@@ -249,10 +253,12 @@ func TestTheOldestGoesFirstAndTheNewestNever(t *testing.T) {
 	for _, s := range after {
 		bytes += s.Bytes
 	}
-	if removed == 0 || len(after) != len(before)-removed || bytes > o.MaxBytes || after[len(after)-1] != before[len(before)-1] {
+	if removed == 0 || len(after) != len(before)-removed ||
+		bytes > o.MaxBytes || after[len(after)-1] != before[len(before)-1] {
 		t.Fatalf("removed %d of %d, %d bytes left", removed, len(before), bytes)
 	}
-	if removed, err = l.Retain(time.UnixMilli(w.timeMs).Add(365 * 24 * time.Hour)); err != nil || removed != len(after)-1 || len(l.Spans()) != 1 {
+	removed, err = l.Retain(time.UnixMilli(w.timeMs).Add(365 * 24 * time.Hour))
+	if err != nil || removed != len(after)-1 || len(l.Spans()) != 1 {
 		t.Fatalf("removed %d by age, %v", removed, err)
 	}
 	if files, err := os.ReadDir(o.Dir); err != nil || len(files) != 1 {
@@ -389,7 +395,8 @@ func TestBatchesOfOneEntryAreSeparatePointsInTime(t *testing.T) {
 	l, w := open(t, Options{Dir: t.TempDir()}), newWriter(t, 1)
 	fill(t, l, w, 1, 10)
 	first, startMs := w.img.NextOffset(), w.timeMs
-	must(t, l.Append(w.entry(records(config("a", "1"), config("b", "1")), records(config("c", "1")), records(config("d", "1")))), l.Flush())
+	must(t, l.Append(w.entry(records(config("a", "1"), config("b", "1")),
+		records(config("c", "1")), records(config("d", "1")))), l.Flush())
 	for asked, want := range []int64{0, 2, 2, 3, 4} {
 		img, err := l.At(t.Context(), first+int64(asked))
 		must(t, err)

@@ -141,7 +141,8 @@ func (l *Log) loadLast() error {
 			continue
 		}
 		if s.fault != nil {
-			l.o.Logger.Warn("truncating history segment after its last valid block", "path", s.path, "next_metadata_offset", s.Next, "error", s.fault)
+			l.o.Logger.Warn("truncating history segment after its last valid block",
+				"path", s.path, "next_metadata_offset", s.Next, "error", s.fault)
 		}
 		l.segments[n] = s.segment
 		return l.resume(s)

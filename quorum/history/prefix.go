@@ -71,7 +71,8 @@ func (f *Backfiller) copyPrefixFrom(ctx context.Context, p Peer) (err error) {
 	if err := f.cfg.Recorder.Install(ctx, g.fill); err != nil {
 		return err
 	}
-	f.cfg.Logger.Info("copied older history from a peer", "first_metadata_offset", g.hole.From, "last_metadata_offset", g.hole.Next-1)
+	f.cfg.Logger.Info("copied older history from a peer",
+		"first_metadata_offset", g.hole.From, "last_metadata_offset", g.hole.Next-1)
 	return nil
 }
 
@@ -94,7 +95,8 @@ func fetchOldestImage(ctx context.Context, p Peer, below int64) (*fsm.Image, err
 	if err != nil || first >= min(below, last.GetEnd().GetNextMetadataOffset()) {
 		return nil, err
 	}
-	parts, err := quorumv1.NewQuorumServiceClient(conn).SaveSnapshot(ctx, &quorumv1.SaveSnapshotRequest{AsOf: asOfOffset(first - 1)})
+	parts, err := quorumv1.NewQuorumServiceClient(conn).SaveSnapshot(ctx,
+		&quorumv1.SaveSnapshotRequest{AsOf: asOfOffset(first - 1)})
 	if err != nil {
 		return nil, err
 	}

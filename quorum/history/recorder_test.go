@@ -126,7 +126,8 @@ func TestEventsTellWhatChangedAndWhy(t *testing.T) {
 	claim := w.claim(101, 7)
 	events, err := Events(before, claim, Filter{})
 	must(t, err)
-	if len(events) != 1 || events[0].GetChanges()[0].GetText() != "quorum node 101 is the active controller, controller epoch 7" {
+	if len(events) != 1 ||
+		events[0].GetChanges()[0].GetText() != "quorum node 101 is the active controller, controller epoch 7" {
 		t.Fatalf("%v", events)
 	}
 	before = w.img
@@ -135,10 +136,12 @@ func TestEventsTellWhatChangedAndWhy(t *testing.T) {
 		t.Fatalf("%v, %v", events, err)
 	}
 	first, second := events[0], events[1]
-	if first.GetMetadataOffset() != 2 || first.GetNextMetadataOffset() != 4 || second.GetMetadataOffset() != 4 || second.GetReason().GetText() != "it is a test" {
+	if first.GetMetadataOffset() != 2 || first.GetNextMetadataOffset() != 4 ||
+		second.GetMetadataOffset() != 4 || second.GetReason().GetText() != "it is a test" {
 		t.Errorf("%v", events)
 	}
-	if got, want := second.GetChanges()[0].GetText(), "config of "+fsm.BrokerResource("").String()+": a=1 b=2 -> a=3 b=2"; got != want {
+	got, want := second.GetChanges()[0].GetText(), "config of "+fsm.BrokerResource("").String()+": a=1 b=2 -> a=3 b=2"
+	if got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 	if events, err = Events(before, e, Filter{Topic: "other"}); err != nil || len(events) != 0 {
@@ -155,14 +158,16 @@ func TestPartitionThatNeverWasHasNoEvents(t *testing.T) {
 	e := w.entry(records(
 		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "orders", TopicId: id}}},
 		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
-			TopicId: id, Replicas: []int32{1}, EligibleLeaderReplicas: []int32{1}, Leader: -1, Directories: [][]byte{make([]byte, 16)},
+			TopicId: id, Replicas: []int32{1}, EligibleLeaderReplicas: []int32{1},
+			Leader: -1, Directories: [][]byte{make([]byte, 16)},
 		}}},
 	))
 	for partition, want := range map[int32]int{-1: 2, 0: 2, 1: 0} {
 		f := Filter{Topic: "orders", Partition: partition}
 		events, err := Events(before, e, f)
 		must(t, err)
-		if got := len(events); (got > 0) != (want > 0) || got > 0 && len(events[0].GetChanges()) != want || f.ExistsIn(w.img) != (want > 0) || f.ExistsIn(before) {
+		if got := len(events); (got > 0) != (want > 0) || got > 0 && len(events[0].GetChanges()) != want ||
+			f.ExistsIn(w.img) != (want > 0) || f.ExistsIn(before) {
 			t.Errorf("partition %d: %v, want %d changes", partition, events, want)
 		}
 	}

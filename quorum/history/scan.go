@@ -85,12 +85,14 @@ func follow(img *fsm.Image, e *controllerv1.EntryApplied) (*fsm.Image, error) {
 }
 
 func followEnvelope(img *fsm.Image, envelope *metadatav1.Envelope, e *controllerv1.EntryApplied) (fsm.Result, error) {
-	r := fsm.Follow(img, fsm.Entry{Envelope: envelope, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()})
+	r := fsm.Follow(img,
+		fsm.Entry{Envelope: envelope, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()})
 	switch r.Outcome {
 	case fsm.Applied:
 		return r, nil
 	case fsm.Dropped:
-		return fsm.Result{}, fmt.Errorf("entry at metadata offset %d does not continue the previous one: %w", e.GetFirstMetadataOffset(), r.Mismatch)
+		return fsm.Result{}, fmt.Errorf("entry at metadata offset %d does not continue the previous one: %w",
+			e.GetFirstMetadataOffset(), r.Mismatch)
 	case fsm.Broken:
 	}
 	return fsm.Result{}, fmt.Errorf("entry at metadata offset %d cannot be applied: %w", e.GetFirstMetadataOffset(), r.Err)

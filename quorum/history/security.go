@@ -38,7 +38,8 @@ func securityChanges(d *fsm.SecurityDelta, before, after *fsm.Image) []*quorumv1
 		case was == nil:
 			add("token", id, "", is.String(), "delegation token created: "+is.String())
 		default:
-			add("token", id, was.String(), is.String(), fmt.Sprintf("delegation token %s of %s expires at %d (was %d)", id, is.Owner, is.ExpiryTimeMs, was.ExpiryTimeMs))
+			add("token", id, was.String(), is.String(), fmt.Sprintf("delegation token %s of %s expires at %d (was %d)",
+				id, is.Owner, is.ExpiryTimeMs, was.ExpiryTimeMs))
 		}
 	}
 	for _, name := range d.Denials {

@@ -18,7 +18,9 @@ func TestSecurityIsInTheHistory(t *testing.T) {
 	}
 	id := fsm.UUID{3}.Bytes()
 	token := &metadatav1.DelegationToken{TokenId: "t", Owner: "User:ann", Requester: "User:ann", IssueTimeMs: 1, ExpiryTimeMs: 2, MaxTimeMs: 9}
-	renewed := &metadatav1.DelegationToken{TokenId: "t", Owner: "User:ann", Requester: "User:ann", IssueTimeMs: 1, ExpiryTimeMs: 5, MaxTimeMs: 9}
+	renewed := &metadatav1.DelegationToken{
+		TokenId: "t", Owner: "User:ann", Requester: "User:ann", IssueTimeMs: 1, ExpiryTimeMs: 5, MaxTimeMs: 9,
+	}
 	for i, step := range []struct {
 		record *metadatav1.Record
 		want   string
@@ -26,7 +28,9 @@ func TestSecurityIsInTheHistory(t *testing.T) {
 		{&metadatav1.Record{Kind: &metadatav1.Record_AccessControlEntry{AccessControlEntry: &metadatav1.AccessControlEntry{
 			Id: id, ResourceType: 2, ResourceName: "foo", PatternType: 3, Principal: "User:ann", Host: "*", Operation: 3, Permission: 3,
 		}}}, "access control entry added: allow User:ann from * to read topic literal foo"},
-		{&metadatav1.Record{Kind: &metadatav1.Record_RemoveAccessControlEntry{RemoveAccessControlEntry: &metadatav1.RemoveAccessControlEntry{Id: id}}},
+		{&metadatav1.Record{Kind: &metadatav1.Record_RemoveAccessControlEntry{
+			RemoveAccessControlEntry: &metadatav1.RemoveAccessControlEntry{Id: id},
+		}},
 			"access control entry removed: allow User:ann from * to read topic literal foo"},
 		{&metadatav1.Record{Kind: &metadatav1.Record_UserScramCredential{UserScramCredential: &metadatav1.UserScramCredential{
 			Name: "ann", Mechanism: 1, Salt: []byte("SECRET"), StoredKey: []byte("SECRET"), ServerKey: []byte("SECRET"), Iterations: 4096,
@@ -34,12 +38,22 @@ func TestSecurityIsInTheHistory(t *testing.T) {
 		{&metadatav1.Record{Kind: &metadatav1.Record_RemoveUserScramCredential{RemoveUserScramCredential: &metadatav1.RemoveUserScramCredential{
 			Name: "ann", Mechanism: 1,
 		}}}, "credential removed: SCRAM-SHA-256 of user ann"},
-		{&metadatav1.Record{Kind: &metadatav1.Record_DelegationToken{DelegationToken: token}}, "delegation token created: token t of User:ann by User:ann renewers [] issued 1 expires 2 at most 9"},
-		{&metadatav1.Record{Kind: &metadatav1.Record_DelegationToken{DelegationToken: renewed}}, "delegation token t of User:ann expires at 5 (was 2)"},
-		{&metadatav1.Record{Kind: &metadatav1.Record_RemoveDelegationToken{RemoveDelegationToken: &metadatav1.RemoveDelegationToken{TokenId: "t"}}},
+		{&metadatav1.Record{
+			Kind: &metadatav1.Record_DelegationToken{DelegationToken: token},
+		}, "delegation token created: token t of User:ann by User:ann renewers [] issued 1 expires 2 at most 9"},
+		{&metadatav1.Record{
+			Kind: &metadatav1.Record_DelegationToken{DelegationToken: renewed},
+		}, "delegation token t of User:ann expires at 5 (was 2)"},
+		{&metadatav1.Record{Kind: &metadatav1.Record_RemoveDelegationToken{
+			RemoveDelegationToken: &metadatav1.RemoveDelegationToken{TokenId: "t"},
+		}},
 			"delegation token removed: token t of User:ann by User:ann renewers [] issued 1 expires 5 at most 9"},
-		{&metadatav1.Record{Kind: &metadatav1.Record_DeniedCertificate{DeniedCertificate: &metadatav1.DeniedCertificate{Name: "User:eve"}}}, "certificate denied: User:eve"},
-		{&metadatav1.Record{Kind: &metadatav1.Record_RemoveDeniedCertificate{RemoveDeniedCertificate: &metadatav1.RemoveDeniedCertificate{Name: "User:eve"}}},
+		{&metadatav1.Record{
+			Kind: &metadatav1.Record_DeniedCertificate{DeniedCertificate: &metadatav1.DeniedCertificate{Name: "User:eve"}},
+		}, "certificate denied: User:eve"},
+		{&metadatav1.Record{Kind: &metadatav1.Record_RemoveDeniedCertificate{
+			RemoveDeniedCertificate: &metadatav1.RemoveDeniedCertificate{Name: "User:eve"},
+		}},
 			"certificate allowed again: User:eve"},
 	} {
 		b := &metadatav1.Batch{Records: []*metadatav1.Record{step.record}}
@@ -48,7 +62,8 @@ func TestSecurityIsInTheHistory(t *testing.T) {
 			t.Fatal(err)
 		}
 		event := eventOf(img, after, delta, b, Filter{})
-		if len(event.GetChanges()) != 1 || event.GetChanges()[0].GetText() != step.want || strings.Contains(event.String(), "SECRET") {
+		if len(event.GetChanges()) != 1 || event.GetChanges()[0].GetText() != step.want ||
+			strings.Contains(event.String(), "SECRET") {
 			t.Errorf("%d: %v, want %s", i, event, step.want)
 		}
 		img = after

@@ -65,7 +65,8 @@ func Open(cfg Config) (*Directory, error) {
 		return nil, err
 	}
 	own := []string{
-		MetaFile, keyFile, planFile, propertiesFile, supersededFile, secondQuorumFile, rejoinFile, disk.LockFile, raftstore.DirName,
+		MetaFile, keyFile, planFile, propertiesFile, supersededFile,
+		secondQuorumFile, rejoinFile, disk.LockFile, raftstore.DirName,
 		stagedPrefix + "*", oldStorePrefix + "*", reportPath("", "*"), "aside-*", "*.tmp",
 	}
 	disk.MakePrivate(cfg.Logger, cfg.DataDir, append(own, cfg.OtherFiles...)...)
@@ -135,7 +136,8 @@ func (d *Directory) check() error {
 		return nil
 	}
 	if have := d.meta.Store.Format; have > raftstore.Format {
-		return exit.Refused("run the newer Skiff version that wrote this directory", "%s requires raft store format %d; this version supports up to %d", path, have, raftstore.Format)
+		return exit.Refused("run the newer Skiff version that wrote this directory",
+			"%s requires raft store format %d; this version supports up to %d", path, have, raftstore.Format)
 	}
 	return nil
 }
@@ -149,7 +151,8 @@ func (d *Directory) Prepare(p Plan) (refusal string, err error) {
 		if held.equal(&p) {
 			return "", nil
 		}
-		return fmt.Sprintf("node %d is already initialised by plan %s for cluster %s and cannot accept plan %s", d.meta.NodeID, held.ID, held.ClusterID, p.ID), nil
+		return fmt.Sprintf("node %d is already initialised by plan %s for cluster %s and cannot accept plan %s",
+			d.meta.NodeID, held.ID, held.ClusterID, p.ID), nil
 	}
 	if refusal := d.checkStaged(&p); refusal != "" {
 		return refusal, nil

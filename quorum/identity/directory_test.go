@@ -68,7 +68,8 @@ func TestCommitIsCompletedFromEveryCrashPoint(t *testing.T) {
 	crashes := map[string]func(id *Directory) error{
 		"plan marked": func(*Directory) error { return nil },
 		"raft directory half made": func(id *Directory) error {
-			return errors.Join(os.MkdirAll(id.raftDir(), 0o755), os.WriteFile(filepath.Join(id.raftDir(), "raft.db"), []byte("torn"), 0o600))
+			return errors.Join(os.MkdirAll(id.raftDir(), 0o755),
+				os.WriteFile(filepath.Join(id.raftDir(), "raft.db"), []byte("torn"), 0o600))
 		},
 		"store made": func(id *Directory) error {
 			pin := raftstore.Pin{UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
@@ -139,7 +140,8 @@ func TestPreparedPlanGivesWayAndCommittedOneDoesNot(t *testing.T) {
 		t.Fatalf("%q, %v", refusal, err)
 	}
 	prepareOn(t, id, second) // Prepare is idempotent
-	if refusal, err := id.Prepare(first); !strings.Contains(refusal, first.ID) || !strings.Contains(refusal, second.ID) || err != nil {
+	if refusal, err := id.Prepare(first); !strings.Contains(refusal, first.ID) ||
+		!strings.Contains(refusal, second.ID) || err != nil {
 		t.Errorf("%q, %v; want both plans named", refusal, err)
 	}
 	if refusal, err := id.Commit(second.ID); refusal != "" || err != nil {

@@ -21,8 +21,8 @@ const (
 	keyFormat = 1
 )
 
-// Key is the private key of a data directory. The directory id is a hash of the public key, so every node that knows the
-// id can check a signature.
+// Key is the private key of a data directory. The directory id is a hash of the public key, so every node that knows
+// the id can check a signature.
 type Key struct{ private ed25519.PrivateKey }
 
 // Public returns the Ed25519 public key.
@@ -75,7 +75,8 @@ func loadKey(dir string, directory fsm.UUID) (*Key, error) {
 	case err != nil:
 		return nil, err
 	case version != keyFormat || len(seed) != ed25519.SeedSize:
-		return nil, fmt.Errorf("%s has format %d and %d bytes, want format %d and %d bytes", path, version, len(seed), keyFormat, ed25519.SeedSize)
+		return nil, fmt.Errorf("%s has format %d and %d bytes, want format %d and %d bytes",
+			path, version, len(seed), keyFormat, ed25519.SeedSize)
 	}
 	key := &Key{ed25519.NewKeyFromSeed(seed)}
 	if owner := directoryOf(key.Public()); owner != directory {

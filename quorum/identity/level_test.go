@@ -15,7 +15,8 @@ import (
 func TestDirectoryOfANewerLevelIsRefused(t *testing.T) {
 	for _, content := range []string{`{"level": %d, "added_later": true}`, `{"plan": {"level": %d}}`} {
 		dir := t.TempDir()
-		if err := disk.WriteSealed(filepath.Join(dir, MetaFile), metaMagic, metaFormat, fmt.Appendf(nil, content, fsm.NewestLevel+1)); err != nil {
+		if err := disk.WriteSealed(filepath.Join(dir, MetaFile), metaMagic,
+			metaFormat, fmt.Appendf(nil, content, fsm.NewestLevel+1)); err != nil {
 			t.Fatal(err)
 		}
 		_, err := loadMeta(dir)
@@ -30,7 +31,8 @@ func TestDirectoryOfANewerLevelIsRefused(t *testing.T) {
 func TestDirectoryOfADevelopmentBuildIsRefused(t *testing.T) {
 	for version := uint32(1); version < metaFormat; version++ {
 		dir := t.TempDir()
-		if err := disk.WriteSealed(filepath.Join(dir, MetaFile), metaMagic, version, []byte(`{"store_kind": "bolt"}`)); err != nil {
+		if err := disk.WriteSealed(filepath.Join(dir, MetaFile), metaMagic,
+			version, []byte(`{"store_kind": "bolt"}`)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := Open(testConfig(dir)); !errors.Is(err, fsm.ErrDevelopmentBuild) {

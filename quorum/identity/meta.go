@@ -89,7 +89,8 @@ func refuseOrphans(dir string) error {
 	for _, name := range []string{raftstore.DirName, planFile} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
 			return exit.Refused("mount the volume that has the file, "+exit.OrLeaveStopped,
-				"%s is missing but %s exists: cannot determine which node the data belongs to", filepath.Join(dir, MetaFile), filepath.Join(dir, name))
+				"%s is missing but %s exists: cannot determine which node the data belongs to",
+				filepath.Join(dir, MetaFile), filepath.Join(dir, name))
 		}
 	}
 	return nil
@@ -157,7 +158,8 @@ func readJSON(path, magic string, into any) error {
 		return err
 	}
 	if version > metaFormat {
-		return exit.Refused("run the newer Skiff version that wrote this directory", "%s has format %d; this version supports up to %d", path, version, metaFormat)
+		return exit.Refused("run the newer Skiff version that wrote this directory",
+			"%s has format %d; this version supports up to %d", path, version, metaFormat)
 	}
 	decoder := json.NewDecoder(bytes.NewReader(payload))
 	decoder.DisallowUnknownFields()
@@ -187,7 +189,8 @@ func (m *meta) properties() string {
 	if !m.formatted() {
 		return fmt.Sprintf("%sversion=0\nbroker.id=%d\ndirectory.id=%s\n", propertiesHeader, m.NodeID, m.Directory)
 	}
-	return fmt.Sprintf("%sversion=1\nnode.id=%d\ndirectory.id=%s\ncluster.id=%s\n", propertiesHeader, m.NodeID, m.Directory, m.Plan.ClusterID)
+	return fmt.Sprintf("%sversion=1\nnode.id=%d\ndirectory.id=%s\ncluster.id=%s\n",
+		propertiesHeader, m.NodeID, m.Directory, m.Plan.ClusterID)
 }
 
 // updateProperties keeps meta.properties equal to the meta file. The node does not need the file, so a failure, for

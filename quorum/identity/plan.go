@@ -104,7 +104,8 @@ func (p *Plan) equal(q *Plan) bool {
 	if p.Join != nil || q.Join != nil {
 		return p.sameJoin(q)
 	}
-	return p.ID == q.ID && p.ClusterID == q.ClusterID && p.Lineage == q.Lineage && p.Level == q.Level && slices.Equal(p.Voters, q.Voters) &&
+	return p.ID == q.ID && p.ClusterID == q.ClusterID && p.Lineage == q.Lineage &&
+		p.Level == q.Level && slices.Equal(p.Voters, q.Voters) &&
 		(p.Snapshot == nil) == (q.Snapshot == nil) && (p.Snapshot == nil || p.Snapshot.equal(*q.Snapshot))
 }
 
@@ -178,7 +179,8 @@ func (m *meta) checkVoter(p *Plan) error {
 		return fmt.Errorf("node %d is not among the plan's voters", m.NodeID)
 	}
 	if voter.Peer() != m.self() {
-		return fmt.Errorf("the plan expects directory id %s for node %d, but the node has %s", voter.DirectoryID, m.NodeID, m.Directory)
+		return fmt.Errorf("the plan expects directory id %s for node %d, but the node has %s",
+			voter.DirectoryID, m.NodeID, m.Directory)
 	}
 	return nil
 }
@@ -221,7 +223,8 @@ func PlanFromProto(p *quorumv1.Plan) (Plan, error) {
 		if err != nil {
 			return Plan{}, fmt.Errorf("directory id of voter %d: %w", v.GetNodeId(), err)
 		}
-		out.Voters = append(out.Voters, Voter{NodeID: v.GetNodeId(), DirectoryID: directory.String(), Address: v.GetAddress()})
+		out.Voters = append(out.Voters,
+			Voter{NodeID: v.GetNodeId(), DirectoryID: directory.String(), Address: v.GetAddress()})
 	}
 	if out.Snapshot, err = SnapshotFromProto(p.GetSnapshot()); err != nil {
 		return Plan{}, err
@@ -240,7 +243,8 @@ func (p *Plan) Proto() *quorumv1.Plan {
 	out := &quorumv1.Plan{PlanId: uuidBytes(p.ID), ClusterId: p.ClusterID, Lineage: p.lineageProto(), Level: p.Level, Snapshot: p.Snapshot.toProto()}
 	out.Join = p.joinProto()
 	for _, v := range p.Voters {
-		out.Voters = append(out.Voters, &quorumv1.Voter{NodeId: v.NodeID, DirectoryId: uuidBytes(v.DirectoryID), Address: v.Address})
+		out.Voters = append(out.Voters,
+			&quorumv1.Voter{NodeId: v.NodeID, DirectoryId: uuidBytes(v.DirectoryID), Address: v.Address})
 	}
 	return out
 }

@@ -88,7 +88,8 @@ func (d *Directory) checkRecovery(p *Plan, report []byte) (refusal string) {
 		return refusal
 	}
 	if old := d.meta.Plan; old != nil && (old.ClusterID != p.ClusterID || !d.staged.lineage.Descends(old.LineageID())) {
-		return fmt.Sprintf("node %d belongs to cluster %s, lineage %s, which plan %s does not continue", d.meta.NodeID, old.ClusterID, old.LineageID(), p.ID)
+		return fmt.Sprintf("node %d belongs to cluster %s, lineage %s, which plan %s does not continue",
+			d.meta.NodeID, old.ClusterID, old.LineageID(), p.ID)
 	}
 	return ""
 }
@@ -118,8 +119,8 @@ func (d *Directory) removeReport(planID string) error {
 	return nil
 }
 
-// moveOldStore moves the old store into a subdirectory. It can be repeated: once that is done, any directory under the old
-// name is an incomplete new store.
+// moveOldStore moves the old store into a subdirectory. It can be repeated: once that is done, any directory under the
+// old name is an incomplete new store.
 func (d *Directory) moveOldStore() error {
 	target := filepath.Join(d.cfg.DataDir, oldStorePrefix+d.plan.Plan.ID)
 	if err := os.MkdirAll(target, 0o700); err != nil {

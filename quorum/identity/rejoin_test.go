@@ -113,7 +113,8 @@ func TestMetaPropertiesFollowTheIdentity(t *testing.T) {
 	dir := t.TempDir()
 	expect := func(want string) {
 		t.Helper()
-		if got, err := os.ReadFile(filepath.Join(dir, propertiesFile)); err != nil || strings.TrimPrefix(string(got), propertiesHeader) != want {
+		got, err := os.ReadFile(filepath.Join(dir, propertiesFile))
+		if err != nil || strings.TrimPrefix(string(got), propertiesHeader) != want {
 			t.Errorf("got %q, %v, want %q", got, err, want)
 		}
 	}

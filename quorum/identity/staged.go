@@ -92,7 +92,8 @@ func SnapshotFromProto(p *quorumv1.PlanSnapshot) (*Snapshot, error) {
 	s := &Snapshot{
 		Digest: hex.EncodeToString(p.GetDigest()), SizeBytes: p.GetSizeBytes(), Checksum: hex.EncodeToString(p.GetChecksum()),
 		NextOffset: p.GetNextMetadataOffset(), SourceDigest: hex.EncodeToString(p.GetSourceDigest()),
-		KnownNextOffset: p.GetKnownNextMetadataOffset(), KnownEpoch: p.GetKnownControllerEpoch(), EndsRunning: p.GetEndsRunning(),
+		KnownNextOffset: p.GetKnownNextMetadataOffset(),
+		KnownEpoch:      p.GetKnownControllerEpoch(), EndsRunning: p.GetEndsRunning(),
 	}
 	replaced, err := fsm.AncestorsFromProto(p.GetReplaced())
 	if err != nil {
@@ -110,7 +111,8 @@ func (s *Snapshot) toProto() *quorumv1.PlanSnapshot {
 	}
 	p := &quorumv1.PlanSnapshot{
 		Digest: hexBytes(s.Digest), SizeBytes: s.SizeBytes, Checksum: hexBytes(s.Checksum), NextMetadataOffset: s.NextOffset,
-		SourceDigest: hexBytes(s.SourceDigest), KnownNextMetadataOffset: s.KnownNextOffset, KnownControllerEpoch: s.KnownEpoch,
+		SourceDigest:            hexBytes(s.SourceDigest),
+		KnownNextMetadataOffset: s.KnownNextOffset, KnownControllerEpoch: s.KnownEpoch,
 		EndsRunning: s.EndsRunning,
 	}
 	for _, r := range s.Replaced {
@@ -156,7 +158,8 @@ func readStaged(path, planID string, want Snapshot) (*staged, error) {
 		return nil, fmt.Errorf("%s: SHA-256 is %s, but the plan expects %s", path, got, want.Checksum)
 	}
 	if got := img.Digest().String(); got != want.Digest || img.NextOffset() != want.NextOffset {
-		return nil, fmt.Errorf("%s: digest %s and next metadata offset %d, but the plan expects %s and %d", path, got, img.NextOffset(), want.Digest, want.NextOffset)
+		return nil, fmt.Errorf("%s: digest %s and next metadata offset %d, but the plan expects %s and %d",
+			path, got, img.NextOffset(), want.Digest, want.NextOffset)
 	}
 	return &staged{planID: planID, snapshot: want, clusterID: img.ClusterID(), lineage: img.Lineage()}, nil
 }

@@ -43,7 +43,8 @@ func (s *superseded) exitError(dir string, self transport.PeerID) *exit.Error {
 	return exit.Refused(fmt.Sprintf("keep the directory until the restore is confirmed; to use this node again, run `skiff quorum rejoin --data-dir %s`, start it, "+
 		"and run `skiff quorum add %d@HOST:PORT` unless it is a voter", dir, self.NodeID),
 		"%s: a restore has replaced this node's quorum: lineage %d/%s of cluster %s was superseded by lineage %d/%s from metadata offset %d (this directory ends at %d); reported by node %s at %s",
-		filepath.Join(dir, supersededFile), s.Lineage.Number, s.Lineage.UUID, s.ClusterID, s.By.Number, s.By.UUID, s.ForkOffset, s.NextOffset-1, s.Peer, s.At)
+		filepath.Join(dir, supersededFile), s.Lineage.Number, s.Lineage.UUID,
+		s.ClusterID, s.By.Number, s.By.UUID, s.ForkOffset, s.NextOffset-1, s.Peer, s.At)
 }
 
 // refuseSuperseded fails if the directory has a superseded file.

@@ -24,7 +24,8 @@ func (s *Server) kafkaError(err error) (code int16, message *string) {
 	case errors.Is(err, client.ErrClosed), errors.Is(err, context.Canceled), status.Code(err) == codes.Canceled:
 		return kerr.NotController.Code, kmsg.StringPtr("this quorum node is stopping")
 	case errors.Is(err, context.DeadlineExceeded), status.Code(err) == codes.DeadlineExceeded:
-		return kerr.RequestTimedOut.Code, kmsg.StringPtr("the request timed out, but may still take effect; check with `skiff quorum status`")
+		return kerr.RequestTimedOut.Code, kmsg.StringPtr(
+			"the request timed out, but may still take effect; check with `skiff quorum status`")
 	}
 	s.Log.Warn("request failed with UNKNOWN_SERVER_ERROR", "error", err)
 	return kerr.UnknownServerError.Code, kmsg.StringPtr("internal error; see the log of the quorum node")

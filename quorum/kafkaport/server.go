@@ -71,7 +71,8 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn) {
 		s.Misdirected(conn.RemoteAddr())
 		s.Log.Warn("a Kafka client connected to the quorum port, which serves only kafka-metadata-quorum.sh; point the client at a broker",
 			"address", conn.RemoteAddr().String())
-	case ctx.Err() != nil, errors.Is(err, io.EOF), errors.Is(err, loglimit.ErrPanic), errors.As(err, &network): // a normal end, or logged already
+	// A normal end, or logged already.
+	case ctx.Err() != nil, errors.Is(err, io.EOF), errors.Is(err, loglimit.ErrPanic), errors.As(err, &network):
 	default:
 		s.Log.Warn("closed a Kafka connection to the quorum port", "address", conn.RemoteAddr().String(), "error", err)
 	}
@@ -143,7 +144,8 @@ func (s *Server) respond(ctx context.Context, from net.Addr, header wire.Request
 	case !supported && a.key == kmsg.ApiVersions:
 		return unsupportedAPIVersions(), nil
 	case !supported:
-		return nil, fmt.Errorf("%s has version %d, expected %d to %d", a.key.Name(), header.Version, a.versions.Min, a.versions.Max)
+		return nil, fmt.Errorf("%s has version %d, expected %d to %d",
+			a.key.Name(), header.Version, a.versions.Min, a.versions.Max)
 	}
 	req := a.newRequest()
 	req.SetVersion(header.Version)

@@ -62,8 +62,11 @@ func TestOnlyControllerEndpointsAreDescribed(t *testing.T) {
 		version  int16
 		endpoint int8
 		want     *kerr.Error
-	}{{0, endpointBrokers, kerr.InvalidRequest}, {1, endpointBrokers, kerr.MismatchedEndpointType}, {2, 3, kerr.UnsupportedEndpointType}} {
-		resp := newServer(nil).handle(t.Context(), nil, &kmsg.DescribeClusterRequest{Version: tc.version, EndpointType: tc.endpoint})
+	}{{0, endpointBrokers, kerr.InvalidRequest}, {
+		1, endpointBrokers, kerr.MismatchedEndpointType,
+	}, {2, 3, kerr.UnsupportedEndpointType}} {
+		resp := newServer(nil).handle(t.Context(), nil,
+			&kmsg.DescribeClusterRequest{Version: tc.version, EndpointType: tc.endpoint})
 		if got := resp.(*kmsg.DescribeClusterResponse).ErrorCode; got != tc.want.Code {
 			t.Errorf("version %d, endpoint type %d: got %v, want %v", tc.version, tc.endpoint, kerr.ErrorForCode(got), tc.want)
 		}
@@ -72,7 +75,9 @@ func TestOnlyControllerEndpointsAreDescribed(t *testing.T) {
 
 // Node 103 has two voters during its replacement, and the address of node 102 is unknown.
 func TestTheLeadersIDLeadsToTheLeader(t *testing.T) {
-	voters := []*quorumv1.Voter{{NodeId: 101, Address: "c1:1"}, {NodeId: 102}, {NodeId: 103, Address: "old:3"}, {NodeId: 103, Address: "new:3"}}
+	voters := []*quorumv1.Voter{
+		{NodeId: 101, Address: "c1:1"}, {NodeId: 102}, {NodeId: 103, Address: "old:3"}, {NodeId: 103, Address: "new:3"},
+	}
 	for want, st := range map[string]*quorumv1.StatusResponse{
 		"103@new:3 101@c1:1 ": {LeaderId: 103, ActiveController: "new:3", Voters: voters},
 		"101@c1:1 103@old:3 ": {LeaderId: -1, Voters: voters},

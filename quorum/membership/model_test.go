@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-var modelRequests = flag.Int("requests", 0, "number of add, replace and remove requests in a run of the model (default: 2 up to 3 voters, then 1)")
+var modelRequests = flag.Int("requests", 0,
+	"number of add, replace and remove requests in a run of the model (default: 2 up to 3 voters, then 1)")
 
 // The properties that the model checks.
 var (
@@ -154,8 +155,8 @@ func (w world) requested() []world {
 	return out
 }
 
-// stepped returns the worlds after one step of the leader, which may not have noticed yet that it has lost its majority.
-// It tries every member in first place, because the order of the members breaks ties.
+// stepped returns the worlds after one step of the leader, which may not have noticed yet that it has lost its
+// majority. It tries every member in first place, because the order of the members breaks ties.
 func (mo *model) stepped(w world) ([]world, error) {
 	switch {
 	case w.hasLeader() && w.inFlight && mo.next(State{Members: w.committed.Members, Uncommitted: true}).Action != Wait:
@@ -286,10 +287,14 @@ func TestTheModelFindsPlantedFaults(t *testing.T) {
 		voters int
 		want   error
 	}{
-		"promote before removing a failed voter": {model{next: func(s State) Step { return choose(s, swapped, State.keepsMajority) }}, 3, errNeedsMore},
-		"no check of the majority":               {model{next: func(s State) Step { return choose(s, rules, anyStep) }}, 3, errStall},
-		"no wait for the commit":                 {model{next: func(s State) Step { return Next(State{Members: s.Members}) }}, 3, errInFlight},
-		"one change at a time":                   {model{next: Next, exclusive: true}, 2, errUnrecoverable},
+		"promote before removing a failed voter": {model{next: func(s State) Step {
+			return choose(s, swapped, State.keepsMajority)
+		}}, 3, errNeedsMore},
+		"no check of the majority": {model{next: func(s State) Step { return choose(s, rules, anyStep) }}, 3, errStall},
+		"no wait for the commit": {model{next: func(s State) Step {
+			return Next(State{Members: s.Members})
+		}}, 3, errInFlight},
+		"one change at a time": {model{next: Next, exclusive: true}, 2, errUnrecoverable},
 	} {
 		if _, err := c.model.explore(c.voters, 1); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)

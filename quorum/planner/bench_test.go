@@ -66,7 +66,9 @@ func (f *planFixture) fill(topics, partitions int) {
 	for made := 0; made < topics; {
 		req := &controllerv1.CreateTopicsRequest{}
 		for range min(topics-made, 2_000, 5_000/partitions) {
-			req.Topics = append(req.Topics, &controllerv1.CreatableTopic{Name: fmt.Sprint("topic-", made), NumPartitions: int32(partitions), ReplicationFactor: 3})
+			req.Topics = append(req.Topics, &controllerv1.CreatableTopic{
+				Name: fmt.Sprint("topic-", made), NumPartitions: int32(partitions), ReplicationFactor: 3,
+			})
 			made++
 		}
 		f.apply(controller.CreateTopics(f.img, f.env, req).Batches)

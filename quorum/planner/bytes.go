@@ -41,7 +41,8 @@ type transfer struct {
 	from, to *plannedBroker
 	// yield is the lowest accepted ratio of gain to cost.
 	yield float64
-	// gap is the difference of the brokers, and need the gain that makes them even. A gain below least is not worth a move.
+	// gap is the difference of the brokers, and need the gain that makes them even.
+	// A gain below least is not worth a move.
 	gap, need, least float64
 	best             [2]replicaStep
 	score            float64
@@ -134,7 +135,8 @@ func (t *transfer) consider(first, second replicaStep) {
 	}
 	// The term need/8 favors a few large moves over many small ones.
 	score := min(gain, t.need) / (max(cost, 0) + t.need/8)
-	if score > t.score && (second.part == nil || second.allowed()) && t.fits(first, second, fillEven) && t.fits(second, first, fillEven) {
+	if score > t.score && (second.part == nil || second.allowed()) &&
+		t.fits(first, second, fillEven) && t.fits(second, first, fillEven) {
 		t.best, t.score = [...]replicaStep{first, second}, score
 	}
 }

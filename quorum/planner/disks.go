@@ -175,7 +175,8 @@ func (p *planner) reserve(part *plannedPartition, level fillLevel) bool {
 	return ok
 }
 
-// relieveDisks moves replicas off each disk that is above fillHigh, or that running moves are taking down to fillRelieved.
+// relieveDisks moves replicas off each disk that is above fillHigh, or that running moves are taking down to
+// fillRelieved.
 func (p *planner) relieveDisks() {
 	for _, level := range [...]fillLevel{fillRelieved, fillHigh} {
 		for _, b := range p.brokers {
@@ -195,8 +196,8 @@ func (p *planner) relieveDisks() {
 	}
 }
 
-// relieve takes a disk down to a level, and fills no other disk beyond it. It moves the largest replicas that are not too
-// large, because the topic spread then suffers least. The last one is the smallest that is enough.
+// relieve takes a disk down to a level, and fills no other disk beyond it. It moves the largest replicas that are not
+// too large, because the topic spread then suffers least. The last one is the smallest that is enough.
 func (p *planner) relieve(b *plannedBroker, d *plannedDisk, level fillLevel, mayLeave func(*plannedPartition) bool) {
 	parts := slices.DeleteFunc(slices.Clone(b.held), func(part *plannedPartition) bool {
 		return part.size <= d.capacity>>20 || !slices.Contains(p.disksOf(part, b), d) // tiny replicas do not help

@@ -17,7 +17,8 @@ func TestSmallDiskIsRelievedAndNotFilledAgain(t *testing.T) {
 	f.wantNoMoves(f.plan(planner.PlanOptions{})) // exactly 80 %
 	f.other[1] = planGiB
 	p := f.balance(planner.PlanOptions{})
-	if b := p.Brokers[0]; b.Before.Percent != 84 || b.After.Percent != 72 || p.Bytes() != 3*planGiB || len(p.Problems) > 0 {
+	b := p.Brokers[0]
+	if b.Before.Percent != 84 || b.After.Percent != 72 || p.Bytes() != 3*planGiB || len(p.Problems) > 0 {
 		t.Fatalf("%+v", p)
 	}
 }
@@ -55,7 +56,8 @@ func TestSharedDiskIsNotRelievedButAllowsMovesThatFit(t *testing.T) {
 			u.Directories[id] = []planner.DirectoryUsage{{Capacity: 100 * planGiB, Free: 15*planGiB - 12*c.size, FileSystem: c.fileSystem}}
 		}
 		p := f.planWith(u, planner.PlanOptions{})
-		if len(p.Moves) != c.moves || p.Waiting != c.waiting || p.Moves[0].Code != planner.MoveTopicSpread || len(p.Problems) != 4 {
+		if len(p.Moves) != c.moves || p.Waiting != c.waiting ||
+			p.Moves[0].Code != planner.MoveTopicSpread || len(p.Problems) != 4 {
 			t.Errorf("%+v: %+v", c, p)
 		}
 	}
@@ -69,10 +71,13 @@ func TestOnlyTheFullDirectoryOfABrokerIsRelieved(t *testing.T) {
 	f.singles(2, 2, 9*planGiB)
 	f.singles(1, 4, 9*planGiB)
 	for name, dir := range map[string]fsm.UUID{"single0": roomy, "single1": full} {
-		f.set(f.key(name, 0), &metadatav1.PartitionChange{Directories: &metadatav1.DirectoryIDs{Uuids: [][]byte{dir.Bytes()}}})
+		f.set(f.key(name, 0),
+			&metadatav1.PartitionChange{Directories: &metadatav1.DirectoryIDs{Uuids: [][]byte{dir.Bytes()}}})
 	}
 	u := f.usage()
-	u.Directories[2] = []planner.DirectoryUsage{{ID: full, Capacity: 10 * planGiB, Free: planGiB}, {ID: roomy, Capacity: 100 * planGiB, Free: 91 * planGiB}}
+	u.Directories[2] = []planner.DirectoryUsage{
+		{ID: full, Capacity: 10 * planGiB, Free: planGiB}, {ID: roomy, Capacity: 100 * planGiB, Free: 91 * planGiB},
+	}
 	// Broker 2 gets nothing back, because it might choose the small directory.
 	if p := f.planWith(u, planner.PlanOptions{}); len(p.Moves) != 1 || p.Moves[0].Topic != "single1" || p.Waiting > 0 {
 		t.Fatalf("%+v", p)
@@ -96,7 +101,8 @@ func TestCopiesFitBeforeAnyReplicaLeaves(t *testing.T) {
 			for _, id := range m.Added() {
 				dir := &u.Directories[id][0]
 				dir.Free -= f.sizes[m.ID]
-				if limit := map[bool]int64{true: 90, false: 80}[m.Code == planner.MoveRack]; (dir.Capacity-dir.Free)*100 > dir.Capacity*limit {
+				limit := map[bool]int64{true: 90, false: 80}[m.Code == planner.MoveRack]
+				if (dir.Capacity-dir.Free)*100 > dir.Capacity*limit {
 					t.Fatalf("run %d: %+v leaves %d of %d bytes free on broker %d", run, m, dir.Free, dir.Capacity, id)
 				}
 			}

@@ -35,7 +35,8 @@ func (p *planner) resumeMove(part *plannedPartition, m Move) {
 		s := replicaStep{part: part, to: p.byID[id]}
 		i := slices.IndexFunc(left, func(b *plannedBroker) bool {
 			s.from = b
-			return s.to != nil && s.to.open && (b.gone != "" || !part.pinned) && s.keepsRacks() && p.fits(s, replicaStep{}, fillHigh)
+			return s.to != nil && s.to.open && (b.gone != "" || !part.pinned) &&
+				s.keepsRacks() && p.fits(s, replicaStep{}, fillHigh)
 		})
 		if i < 0 {
 			continue
@@ -74,11 +75,14 @@ func (p *planner) force(s replicaStep) bool {
 	case s.part.offline:
 		p.note(ProblemOffline, s, "has no leader to copy from; `skiff doctor` names the broker that it needs")
 	case !slices.ContainsFunc(p.open, func(b *plannedBroker) bool { return !s.part.isOn(b) }):
-		p.note(ProblemTooFewBrokers, s, "needs another broker, but only %s can receive replicas; start more brokers", counted(len(p.open), "broker"))
+		p.note(ProblemTooFewBrokers, s, "needs another broker, but only %s can receive replicas; start more brokers",
+			counted(len(p.open), "broker"))
 	case s.to == nil:
-		p.note(ProblemNoRoom, s, "has %s, and no other broker has room for that; add brokers or disk space", BytesText(s.part.size))
+		p.note(ProblemNoRoom, s, "has %s, and no other broker has room for that; add brokers or disk space",
+			BytesText(s.part.size))
 	case s.from != nil && p.absentInBetterRack(s):
-		p.note(ProblemRacks, s, "must wait for a broker that is down, because all other brokers would put two replicas in one rack")
+		p.note(ProblemRacks, s,
+			"must wait for a broker that is down, because all other brokers would put two replicas in one rack")
 	default:
 		if s.from != nil && s.from.info != nil && !s.keepsRacks() {
 			p.note(ProblemRacks, s, "loses its replica in rack %q, because no other broker there can receive it; add a broker to that rack", s.from.info.Rack)
@@ -93,7 +97,8 @@ func (p *planner) force(s replicaStep) bool {
 // restart would make the replica move twice.
 func (p *planner) absentInBetterRack(s replicaStep) bool {
 	return slices.ContainsFunc(p.brokers, func(b *plannedBroker) bool {
-		return b.gone == "" && !b.open && b.info.AcceptsReplicas() && !s.part.isOn(b) && s.sharing(b.rack) < s.sharing(s.to.rack)
+		return b.gone == "" && !b.open && b.info.AcceptsReplicas() &&
+			!s.part.isOn(b) && s.sharing(b.rack) < s.sharing(s.to.rack)
 	})
 }
 
@@ -157,7 +162,8 @@ func (p *planner) spreadRacks() {
 			for _, b := range part.to {
 				s := replicaStep{part: part, from: b}
 				shared := s.sharing(b.rack)
-				if shared == 0 || !part.mayLeave(b) || !slices.ContainsFunc(racks, func(rack int) bool { return s.sharing(rack) < shared }) {
+				if shared == 0 || !part.mayLeave(b) ||
+					!slices.ContainsFunc(racks, func(rack int) bool { return s.sharing(rack) < shared }) {
 					continue
 				}
 				if best.part != nil && cmp.Or(shared-best.sharing(best.from.rack), p.compareLoad(part.topic, b, best.from)) < 0 {

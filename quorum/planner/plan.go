@@ -73,7 +73,8 @@ func Plan(img *fsm.Image, usage Usage, o PlanOptions) (*Proposal, error) {
 	p := newPlanner(img, usage, o)
 	p.resume()
 	p.eachPartition(p.placeForced)
-	for before := -1; p.steps > before && !o.ForcedOnly; { // a relief may make room for a replica that belongs in that rack
+	// A relief may make room for a replica that belongs in that rack.
+	for before := -1; p.steps > before && !o.ForcedOnly; {
 		p.spreadRacks()
 		before = p.steps
 		p.relieveDisks()
@@ -95,8 +96,8 @@ type span struct{ low, high int64 }
 
 func (s span) with(other span) span { return span{min(s.low, other.low), max(s.high, other.high)} }
 
-// worthStarting reports whether a plan for bytes alone improves enough on the weights before it. Racks or large replicas
-// can keep brokers apart for good, and noise in the sizes would then start small moves at any time.
+// worthStarting reports whether a plan for bytes alone improves enough on the weights before it. Racks or large
+// replicas can keep brokers apart for good, and noise in the sizes would then start small moves at any time.
 //
 // The fullest or the emptiest of some uneven brokers must improve by a sixth of the tolerance, as in the smallest plan
 // that makes two brokers even. A plan that mostly swaps replicas must do twice as much. Three times as much is enough

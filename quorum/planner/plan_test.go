@@ -203,7 +203,9 @@ func TestEachMoveHasItsReason(t *testing.T) {
 		want     string
 	}{
 		{"...", [][]int32{{1, 2}}, planner.PlanOptions{Dead: []int32{2}}, 0, "[1 3] broker_dead: broker 2 is dead and has 1 replica"},
-		{"...", [][]int32{{1, 2}}, planner.PlanOptions{Exclude: []int32{1}}, 0, "[3 2] broker_removed: broker 1 is being removed and has 1 replica"},
+		{"...", [][]int32{{1, 2}}, planner.PlanOptions{
+			Exclude: []int32{1},
+		}, 0, "[3 2] broker_removed: broker 1 is being removed and has 1 replica"},
 		{"aab", [][]int32{{1}}, planner.PlanOptions{Replicas: 2}, 0, "[1 3] replication_factor: the partition has 1 replica and needs 2"},
 		{"aab", [][]int32{{1, 2}}, planner.PlanOptions{}, 0, `[1 3] rack_spread: 2 of the 2 replicas are in rack "a"`},
 		{"..", [][]int32{{1}}, planner.PlanOptions{}, 10, "[2] disk_full: a disk of broker 1 is 90 % full; the limit is 80 %"},
@@ -233,11 +235,19 @@ func TestPlanSaysWhatItCannotFix(t *testing.T) {
 	}{
 		{"..", nil, planner.PlanOptions{Exclude: []int32{2}}, 0, "too_few_brokers broker=2 partitions=2"},
 		{"..", nil, planner.PlanOptions{Replicas: 3}, 0, "too_few_brokers broker=-1 partitions=2"},
-		{"...", func(f *planFixture) { f.capacity[3] = 23 * planGiB }, planner.PlanOptions{Exclude: []int32{2}}, 1, "no_room broker=2 partitions=1"},
-		{"...", func(f *planFixture) { f.capacity[3] = 23 * planGiB }, planner.PlanOptions{Dead: []int32{2}}, 2, "disk_full broker=3 partitions=0"},
+		{"...", func(f *planFixture) {
+			f.capacity[3] = 23 * planGiB
+		}, planner.PlanOptions{Exclude: []int32{2}}, 1, "no_room broker=2 partitions=1"},
+		{"...", func(f *planFixture) {
+			f.capacity[3] = 23 * planGiB
+		}, planner.PlanOptions{Dead: []int32{2}}, 2, "disk_full broker=3 partitions=0"},
 		{"aba", nil, planner.PlanOptions{Exclude: []int32{2}}, 2, "too_few_racks broker=2 partitions=2"},
-		{"abab", func(f *planFixture) { f.fence(4) }, planner.PlanOptions{Exclude: []int32{2}, ForcedOnly: true}, 0, "too_few_racks broker=2 partitions=2"},
-		{"abab", func(f *planFixture) { f.fence(4) }, planner.PlanOptions{Dead: []int32{2}, ForcedOnly: true}, 0, "too_few_racks broker=2 partitions=2"},
+		{"abab", func(f *planFixture) { f.fence(4) }, planner.PlanOptions{
+			Exclude: []int32{2}, ForcedOnly: true,
+		}, 0, "too_few_racks broker=2 partitions=2"},
+		{"abab", func(f *planFixture) { f.fence(4) }, planner.PlanOptions{
+			Dead: []int32{2}, ForcedOnly: true,
+		}, 0, "too_few_racks broker=2 partitions=2"},
 		{"...", func(f *planFixture) {
 			f.set(f.key("foo", 0), &metadatav1.PartitionChange{Leader: new(fsm.NoLeader)})
 		}, planner.PlanOptions{Exclude: []int32{2}, ForcedOnly: true}, 1, "offline broker=2 partitions=1"},
@@ -251,7 +261,8 @@ func TestPlanSaysWhatItCannotFix(t *testing.T) {
 			t.Errorf("expected %d moves and %s, got %+v and %+v", c.moves, c.want, p.Moves, p.Problems)
 		}
 	}
-	if _, err := planner.Plan(newWorld(t).img, planner.Usage{}, planner.PlanOptions{Topics: []string{"nope"}}); err == nil {
+	_, err := planner.Plan(newWorld(t).img, planner.Usage{}, planner.PlanOptions{Topics: []string{"nope"}})
+	if err == nil {
 		t.Error("a topic that does not exist is accepted")
 	}
 }
@@ -362,7 +373,8 @@ func TestSomeReplicasMakeOnlyForcedMoves(t *testing.T) {
 		}
 	}
 	f.topic("bar", 3, striped(planGiB, 3, 1))
-	if p := f.plan(planner.PlanOptions{Topics: []string{"bar"}, Exclude: []int32{1}}); len(p.Moves) != 1 || p.Moves[0].Topic != "bar" {
+	if p := f.plan(planner.PlanOptions{Topics: []string{"bar"}, Exclude: []int32{1}}); len(p.Moves) != 1 ||
+		p.Moves[0].Topic != "bar" {
 		t.Errorf("%+v", p.Moves)
 	}
 }
@@ -374,7 +386,8 @@ func TestRunningMoveCountsAsFinishedUnlessItsTargetDies(t *testing.T) {
 	m := f.plan(planner.PlanOptions{}).Moves[0]
 	f.begin(m)
 	f.wantNoMoves(f.plan(planner.PlanOptions{}))
-	if moves := f.plan(planner.PlanOptions{Dead: m.To}).Moves; len(moves) != 1 || moves[0].ID != m.ID || moves[0].To[0] != 5-m.To[0] {
+	moves := f.plan(planner.PlanOptions{Dead: m.To}).Moves
+	if len(moves) != 1 || moves[0].ID != m.ID || moves[0].To[0] != 5-m.To[0] {
 		t.Fatalf("%+v after %+v", moves, m)
 	}
 }
@@ -458,7 +471,8 @@ func TestPreferencesAreLevelled(t *testing.T) {
 		for _, list := range lists {
 			for _, id := range list[1:] {
 				if led[list[0]]-led[id] > 1 {
-					t.Fatalf("broker %d is preferred %d times and broker %d, which shares %v, %d times", list[0], led[list[0]], id, list, led[id])
+					t.Fatalf("broker %d is preferred %d times and broker %d, which shares %v, %d times",
+						list[0], led[list[0]], id, list, led[id])
 				}
 			}
 		}

@@ -15,13 +15,16 @@ func TestNextPlanContinuesThePreviousOne(t *testing.T) {
 	for run := range 20 {
 		f := randomPlanFixture(t, dice)
 		first := f.plan(planner.PlanOptions{})
-		o, begun := planner.PlanOptions{Previous: first, Settled: map[fsm.PartitionID]bool{}}, &planner.Proposal{Moves: first.Moves[:len(first.Moves)/3]}
+		o, begun := planner.PlanOptions{
+			Previous: first, Settled: map[fsm.PartitionID]bool{},
+		}, &planner.Proposal{Moves: first.Moves[:len(first.Moves)/3]}
 		for _, m := range begun.Moves {
 			f.begin(m)
 			o.Settled[m.ID] = true
 		}
 		if rest := f.plan(o); begun.Bytes()+rest.Bytes() > first.Bytes() {
-			t.Errorf("run %d: %d of %d bytes have begun, and the next plan copies %d", run, begun.Bytes(), first.Bytes(), rest.Bytes())
+			t.Errorf("run %d: %d of %d bytes have begun, and the next plan copies %d",
+				run, begun.Bytes(), first.Bytes(), rest.Bytes())
 		}
 	}
 }

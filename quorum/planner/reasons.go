@@ -8,7 +8,8 @@ import (
 
 // moveOrder lists the codes, the most urgent first.
 var moveOrder = [...]MoveCode{
-	MoveBrokerDead, MoveBrokerRemoved, MoveReplicationFactor, MoveRack, MoveDiskFull, MoveTopicSpread, MoveBytes, MoveLeaders,
+	MoveBrokerDead, MoveBrokerRemoved, MoveReplicationFactor,
+	MoveRack, MoveDiskFull, MoveTopicSpread, MoveBytes, MoveLeaders,
 }
 
 // proposal turns the planned assignment into moves.
@@ -99,7 +100,8 @@ func (t *plannedTopic) countBefore(counts, leaders []int) {
 func (p *planner) explain(part *plannedPartition, counts, leaders []int) (MoveCode, string) {
 	var left, added *plannedBroker
 	for _, b := range part.from {
-		if !part.isOn(b) && (left == nil || cmp.Or(p.urgency(part, b)-p.urgency(part, left), counts[b.index]-counts[left.index]) > 0) {
+		if !part.isOn(b) &&
+			(left == nil || cmp.Or(p.urgency(part, b)-p.urgency(part, left), counts[b.index]-counts[left.index]) > 0) {
 			left = b
 		}
 	}
@@ -114,15 +116,19 @@ func (p *planner) explain(part *plannedPartition, counts, leaders []int) (MoveCo
 	case left != nil && left.gone == MoveBrokerDead:
 		return MoveBrokerDead, fmt.Sprintf("broker %d is dead and has %s", left.id, counted(left.before.Replicas, "replica"))
 	case left != nil && left.gone != "":
-		return MoveBrokerRemoved, fmt.Sprintf("broker %d is being removed and has %s", left.id, counted(left.before.Replicas, "replica"))
+		return MoveBrokerRemoved, fmt.Sprintf("broker %d is being removed and has %s",
+			left.id, counted(left.before.Replicas, "replica"))
 	case len(part.to) > len(part.from):
-		return MoveReplicationFactor, fmt.Sprintf("the partition has %s and needs %d", counted(len(part.from), "replica"), p.Replicas)
+		return MoveReplicationFactor, fmt.Sprintf("the partition has %s and needs %d",
+			counted(len(part.from), "replica"), p.Replicas)
 	case rackPairs(part.to) < rackPairs(part.from):
 		b := slices.MaxFunc(part.from, func(a, b *plannedBroker) int { return inSameRack(part.from, a) - inSameRack(part.from, b) })
-		return MoveRack, fmt.Sprintf("%d of the %d replicas are in rack %q", inSameRack(part.from, b), len(part.from), b.info.Rack)
+		return MoveRack, fmt.Sprintf("%d of the %d replicas are in rack %q",
+			inSameRack(part.from, b), len(part.from), b.info.Rack)
 	}
 	if d := p.relievedDisk(part, left); d != nil {
-		return MoveDiskFull, fmt.Sprintf("a disk of broker %d is %d %% full; the limit is %d %%", left.id, d.percent(max(d.used, d.before)), DiskLimitPercent)
+		return MoveDiskFull, fmt.Sprintf("a disk of broker %d is %d %% full; the limit is %d %%",
+			left.id, d.percent(max(d.used, d.before)), DiskLimitPercent)
 	}
 	return p.explainEven(replicaStep{part, left, added}, counts)
 }
@@ -131,23 +137,28 @@ func (p *planner) explain(part *plannedPartition, counts, leaders []int) (MoveCo
 func explainLeaders(part *plannedPartition, leaders []int) string {
 	old, next := part.from[0], part.to[0]
 	if many, few := leaders[old.index], leaders[next.index]; many > few+1 {
-		return fmt.Sprintf("preferred leaders are being evened out: broker %d has %d of %s and broker %d has %d", old.id, many, part.topic.Name(), next.id, few)
+		return fmt.Sprintf("preferred leaders are being evened out: broker %d has %d of %s and broker %d has %d",
+			old.id, many, part.topic.Name(), next.id, few)
 	}
 	if old.before.Leaders <= next.before.Leaders+1 {
 		return fmt.Sprintf("preferred leaders are being evened out: broker %d takes over from broker %d to make up for other moves", next.id, old.id)
 	}
-	return fmt.Sprintf("preferred leaders are being evened out: broker %d has %d and broker %d has %d", old.id, old.before.Leaders, next.id, next.before.Leaders)
+	return fmt.Sprintf("preferred leaders are being evened out: broker %d has %d and broker %d has %d",
+		old.id, old.before.Leaders, next.id, next.before.Leaders)
 }
 
 func (p *planner) explainEven(s replicaStep, counts []int) (MoveCode, string) {
 	from, to, topic := s.from, s.to, s.part.topic.Name()
 	switch {
 	case counts[from.index] > counts[to.index]+1:
-		return MoveTopicSpread, fmt.Sprintf("broker %d has %d replicas of %s and broker %d has %d", from.id, counts[from.index], topic, to.id, counts[to.index])
+		return MoveTopicSpread, fmt.Sprintf("broker %d has %d replicas of %s and broker %d has %d",
+			from.id, counts[from.index], topic, to.id, counts[to.index])
 	case p.byCount && from.before.Replicas > to.before.Replicas:
-		return MoveBytes, fmt.Sprintf("broker %d has %s and broker %d has %d", from.id, counted(from.before.Replicas, "replica"), to.id, to.before.Replicas)
+		return MoveBytes, fmt.Sprintf("broker %d has %s and broker %d has %d",
+			from.id, counted(from.before.Replicas, "replica"), to.id, to.before.Replicas)
 	case !p.byCount && from.before.Bytes > to.before.Bytes:
-		return MoveBytes, fmt.Sprintf("broker %d holds %s and broker %d holds %s", from.id, BytesText(from.before.Bytes), to.id, BytesText(to.before.Bytes))
+		return MoveBytes, fmt.Sprintf("broker %d holds %s and broker %d holds %s",
+			from.id, BytesText(from.before.Bytes), to.id, BytesText(to.before.Bytes))
 	}
 	return MoveBytes, fmt.Sprintf("broker %d gives up %s in exchange for other replicas, so that %s and the bytes end up even", from.id, BytesText(s.part.size), topic)
 }

@@ -24,7 +24,8 @@ type Auditor struct {
 func (c *Cluster) NewAuditor() *Auditor {
 	var first []raft.Server
 	for _, n := range c.Nodes {
-		first = append(first, raft.Server{Suffrage: raft.Voter, ID: transport.PeerID{NodeID: n.ID, Directory: n.Status().DirectoryID}.ServerID()})
+		first = append(first,
+			raft.Server{Suffrage: raft.Voter, ID: transport.PeerID{NodeID: n.ID, Directory: n.Status().DirectoryID}.ServerID()})
 	}
 	return &Auditor{cluster: c, committed: map[uint64][]raft.Server{1: first}}
 }
@@ -80,7 +81,8 @@ func (a *Auditor) checkOverlaps() error {
 		// Two disjoint majorities exist exactly if there are enough voters for both.
 		all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(before, after))))
 		if before != nil && len(before)/2+1+len(after)/2+1 <= len(all) {
-			return fmt.Errorf("index %d changes the voters from %v to %v, which allows two disjoint majorities", index, before, after)
+			return fmt.Errorf("index %d changes the voters from %v to %v, which allows two disjoint majorities",
+				index, before, after)
 		}
 		before = after
 	}

@@ -63,7 +63,8 @@ type answer struct {
 // NewHistory returns an empty History.
 func NewHistory() *History {
 	return &History{
-		entries: make(map[int64]seenEntry), digests: make(map[int64]seenDigest), decisions: make(map[fsm.UUID]decision), base: -1,
+		entries: make(map[int64]seenEntry), digests: make(map[int64]seenDigest),
+		decisions: make(map[fsm.UUID]decision), base: -1,
 	}
 }
 
@@ -100,10 +101,12 @@ func (s *Stream) Snapshot(img *fsm.Image) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.image != nil && img.NextOffset() < s.image.NextOffset() {
-		h.fault("I6: %s received a snapshot that ends at %d after reaching %d", s.name, img.AppliedOffset(), s.image.AppliedOffset())
+		h.fault("I6: %s received a snapshot that ends at %d after reaching %d",
+			s.name, img.AppliedOffset(), s.image.AppliedOffset())
 	}
 	if s.image != nil && img.ControllerEpoch() < s.image.ControllerEpoch() {
-		h.fault("I6: %s received a snapshot of controller epoch %d after epoch %d", s.name, img.ControllerEpoch(), s.image.ControllerEpoch())
+		h.fault("I6: %s received a snapshot of controller epoch %d after epoch %d",
+			s.name, img.ControllerEpoch(), s.image.ControllerEpoch())
 	}
 	s.image = img
 	if h.base < 0 || img.NextOffset() < h.base {
@@ -123,7 +126,8 @@ func (s *Stream) Entry(e *controllerv1.EntryApplied) {
 		return
 	}
 	if e.GetControllerEpoch() < s.image.ControllerEpoch() {
-		h.fault("I6: %s received controller epoch %d at %d after epoch %d", s.name, e.GetControllerEpoch(), first, s.image.ControllerEpoch())
+		h.fault("I6: %s received controller epoch %d at %d after epoch %d",
+			s.name, e.GetControllerEpoch(), first, s.image.ControllerEpoch())
 	}
 	envelope, err := fsm.DecodeEnvelope(e.GetEnvelope())
 	if err != nil {
@@ -132,7 +136,8 @@ func (s *Stream) Entry(e *controllerv1.EntryApplied) {
 	}
 	res := fsm.Follow(s.image, fsm.Entry{Envelope: envelope, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: first})
 	if res.Outcome != fsm.Applied || res.Alarm != nil {
-		h.fault("I3: %s received an entry at %d that it cannot fold: %s %v %v %v", s.name, first, res.Outcome, res.Mismatch, res.Err, res.Alarm)
+		h.fault("I3: %s received an entry at %d that it cannot fold: %s %v %v %v",
+			s.name, first, res.Outcome, res.Mismatch, res.Err, res.Alarm)
 		return
 	}
 	s.image = res.Image
@@ -148,7 +153,8 @@ func (s *Stream) Beat(b *controllerv1.Beat) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.image != nil && !b.GetBehind() && b.GetControllerEpoch() < s.image.ControllerEpoch() {
-		h.fault("I6: %s received controller epoch %d after epoch %d", s.name, b.GetControllerEpoch(), s.image.ControllerEpoch())
+		h.fault("I6: %s received controller epoch %d after epoch %d",
+			s.name, b.GetControllerEpoch(), s.image.ControllerEpoch())
 	}
 }
 
@@ -197,15 +203,18 @@ func (h *History) checkChain(final *fsm.Image) []error {
 	for at < final.NextOffset() {
 		e, ok := h.entries[at]
 		if !ok {
-			return append(faults, fmt.Errorf("no stream received the entry at %d; the nodes agree up to %d", at, final.AppliedOffset()))
+			return append(faults,
+				fmt.Errorf("no stream received the entry at %d; the nodes agree up to %d", at, final.AppliedOffset()))
 		}
 		at, steps = e.next, steps+1
 	}
 	if at != final.NextOffset() || steps != len(h.entries) {
-		faults = append(faults, fmt.Errorf("I21: %d entries were received up to %d, and %d of them lead to the final offset %d", len(h.entries), at-1, steps, final.AppliedOffset()))
+		faults = append(faults, fmt.Errorf("I21: %d entries were received up to %d, and %d of them lead to the final offset %d",
+			len(h.entries), at-1, steps, final.AppliedOffset()))
 	}
 	if d, ok := h.digests[final.NextOffset()]; ok && d.digest != final.Digest() {
-		faults = append(faults, fmt.Errorf("I1: digest %s after %d on stream %s, but the nodes agree on %s", d.digest, final.AppliedOffset(), d.by, final.Digest()))
+		faults = append(faults, fmt.Errorf("I1: digest %s after %d on stream %s, but the nodes agree on %s",
+			d.digest, final.AppliedOffset(), d.by, final.Digest()))
 	}
 	return faults
 }
@@ -246,7 +255,8 @@ func (h *History) compareEntry(by string, e *controllerv1.EntryApplied, next int
 		return
 	}
 	if known.epoch != e.GetControllerEpoch() || !bytes.Equal(known.envelope, e.GetEnvelope()) {
-		h.fault("I21: two entries at %d: %s received epoch %d, %s received epoch %d", first, known.by, known.epoch, by, e.GetControllerEpoch())
+		h.fault("I21: two entries at %d: %s received epoch %d, %s received epoch %d",
+			first, known.by, known.epoch, by, e.GetControllerEpoch())
 	}
 }
 
@@ -257,7 +267,8 @@ func (h *History) compareDigest(by string, img *fsm.Image) {
 		return
 	}
 	if known.digest != img.Digest() {
-		h.fault("I1: after %d the digest is %s on %s and %s on %s", img.AppliedOffset(), known.digest, known.by, img.Digest(), by)
+		h.fault("I1: after %d the digest is %s on %s and %s on %s",
+			img.AppliedOffset(), known.digest, known.by, img.Digest(), by)
 	}
 }
 

@@ -107,7 +107,9 @@ var corruptions = map[string]struct {
 		h.Answered(request(6), 0, refused(notDone))
 	}, ""},
 	"done, and lost": {func(_ *testing.T, _ *fixture, h *History) { h.Answered(request(5), 5, nil) }, "succeeded at 5 but is not"},
-	"done elsewhere": {func(_ *testing.T, _ *fixture, h *History) { h.Answered(request(1), 2, nil) }, "succeeded at 2 but is recorded at 3"},
+	"done elsewhere": {func(_ *testing.T, _ *fixture, h *History) {
+		h.Answered(request(1), 2, nil)
+	}, "succeeded at 2 but is recorded at 3"},
 	"failed but applied": {func(_ *testing.T, _ *fixture, h *History) {
 		h.Answered(request(1), 0, refused(notDone))
 	}, ") but is recorded at"},
@@ -145,7 +147,9 @@ var corruptions = map[string]struct {
 		other.add(t, 5, other.registration(7))
 		h.Stream("c").Snapshot(other.final)
 	}, "the digest is"},
-	"a last entry that no stream received": {func(t *testing.T, s *fixture, _ *History) { s.add(t, 5, s.registration(7)) }, "no stream received the entry at 5"},
+	"a last entry that no stream received": {func(t *testing.T, s *fixture, _ *History) {
+		s.add(t, 5, s.registration(7))
+	}, "no stream received the entry at 5"},
 }
 
 // A valid history passes, and every kind of corruption is detected.
@@ -173,7 +177,8 @@ func imageAfter(t *testing.T, s *fixture, n int) *fsm.Image {
 		if err != nil {
 			t.Fatal(err)
 		}
-		img = fsm.Follow(img, fsm.Entry{Envelope: envelope, ControllerEpoch: e.ControllerEpoch, FirstOffset: e.FirstMetadataOffset}).Image
+		img = fsm.Follow(img,
+			fsm.Entry{Envelope: envelope, ControllerEpoch: e.ControllerEpoch, FirstOffset: e.FirstMetadataOffset}).Image
 	}
 	return img
 }

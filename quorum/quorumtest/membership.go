@@ -46,7 +46,8 @@ func (c *Cluster) Client() *client.Client {
 	return tool
 }
 
-// AddLearner adds a node and waits until it has the metadata. A follower cannot reach it, so it does not vote before Heal.
+// AddLearner adds a node and waits until it has the metadata.
+// A follower cannot reach it, so it does not vote before Heal.
 func (c *Cluster) AddLearner(id int32) *Node {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
@@ -70,7 +71,8 @@ func (c *Cluster) Change(change quorumv1.QuorumChange, n *Node) *quorumv1.Member
 	tool := c.Client()
 	defer tool.Close()
 	var after *quorumv1.Membership
-	accepted, err := tool.ChangeQuorum(ctx, &quorumv1.ChangeQuorumRequest{Change: change, NodeId: n.ID, Address: n.Addr, AcceptNoMargin: true})
+	accepted, err := tool.ChangeQuorum(ctx,
+		&quorumv1.ChangeQuorumRequest{Change: change, NodeId: n.ID, Address: n.Addr, AcceptNoMargin: true})
 	if err == nil {
 		after, err = tool.AwaitQuorumChange(ctx, n.ID, accepted, nil)
 	}

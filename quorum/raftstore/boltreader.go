@@ -103,7 +103,8 @@ func (b *boltReader) metaAt(at int64) (boltMeta, int64, error) {
 	order := binary.NativeEndian
 	size := int64(order.Uint32(m[8:]))
 	switch {
-	case order.Uint16(page[8:])&metaPage == 0, order.Uint32(m) != boltMagic, order.Uint32(m[4:]) != boltVersion, order.Uint64(m[56:]) != sum.Sum64():
+	case order.Uint16(page[8:])&metaPage == 0, order.Uint32(m) != boltMagic,
+		order.Uint32(m[4:]) != boltVersion, order.Uint64(m[56:]) != sum.Sum64():
 		return boltMeta{}, 0, fmt.Errorf("%w: invalid meta page at byte %d", errBoltDamaged, at)
 	case size < 512 || size > 1<<16 || size&(size-1) != 0:
 		return boltMeta{}, 0, fmt.Errorf("%w: invalid page size %d", errBoltDamaged, size)

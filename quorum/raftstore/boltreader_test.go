@@ -30,7 +30,8 @@ func boltValue(n uint64) []byte {
 // openBoltDB opens a database with the store's options.
 func openBoltDB(t testing.TB, path string) *bbolt.DB {
 	t.Helper()
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoSync: true})
+	db, err := bbolt.Open(path, 0o600,
+		&bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoSync: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -102,7 +102,8 @@ func writeGenesisSnapshot(dir string, first Genesis, logger hclog.Logger) error 
 		return err
 	}
 	_, encoder := raft.NewInmemTransport("") // Create uses the transport only to encode peer addresses
-	sink, err := snapshots.Create(raft.SnapshotVersionMax, genesisIndex, first.term(), first.configuration(), genesisIndex, encoder)
+	sink, err := snapshots.Create(raft.SnapshotVersionMax, genesisIndex,
+		first.term(), first.configuration(), genesisIndex, encoder)
 	if err != nil {
 		return fmt.Errorf("create the first snapshot: %w", err)
 	}

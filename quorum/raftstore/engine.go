@@ -53,7 +53,8 @@ func openEngine(dir string, create bool) (Engine, error) {
 		},
 	})
 	if errors.Is(err, bolterrors.ErrTimeout) {
-		return nil, exit.Refused("stop the other process, or give this one another directory", "raft store %s is locked by another process", path)
+		return nil, exit.Refused("stop the other process, or give this one another directory",
+			"raft store %s is locked by another process", path)
 	}
 	if errors.Is(err, bolterrors.ErrInvalid) || errors.Is(err, bolterrors.ErrChecksum) {
 		return nil, exit.Unusable("replace the disk, "+exit.OrLeaveStopped, "raft store %s is damaged: %w", path, err)
@@ -91,12 +92,14 @@ func (p Pin) check(e Engine, path string) error {
 		return exit.Unusable(fix, "raft store %s has no store id; the meta file expects %s", path, p.UUID)
 	}
 	if value[0] > Format {
-		return exit.Refused("run the newer Skiff version that wrote this directory", "raft store %s has format %d; this version supports up to %d", path, value[0], Format)
+		return exit.Refused("run the newer Skiff version that wrote this directory",
+			"raft store %s has format %d; this version supports up to %d", path, value[0], Format)
 	}
 	if !bytes.Equal(value[1:], p.UUID[:]) {
 		found, err := fsm.UUIDFromBytes(value[1:])
 		if err != nil {
-			return exit.Refused(fix, "raft store %s has an invalid store id of %d bytes; the meta file expects %s", path, len(value)-1, p.UUID)
+			return exit.Refused(fix, "raft store %s has an invalid store id of %d bytes; the meta file expects %s",
+				path, len(value)-1, p.UUID)
 		}
 		return exit.Refused(fix, "raft store %s has id %s; the meta file expects %s", path, found, p.UUID)
 	}

@@ -40,11 +40,13 @@ func preflight(logs raft.LogStore, snapshots raft.SnapshotStore, size *logSize, 
 		return StartState{}, cannotStart(self, "the snapshot that this node received when it joined is missing or unreadable")
 	}
 	if base.Index != newest && last < newest {
-		return StartState{}, cannotStart(self, "raft entries [%d,%d] are missing: the newest snapshot is unreadable and the log does not have them", last+1, newest)
+		return StartState{}, cannotStart(self,
+			"raft entries [%d,%d] are missing: the newest snapshot is unreadable and the log does not have them", last+1, newest)
 	}
 	if last > base.Index {
 		if first > base.Index+1 {
-			return StartState{}, cannotStart(self, "raft entries [%d,%d] are missing between the last snapshot and the start of the log", base.Index+1, first-1)
+			return StartState{}, cannotStart(self,
+				"raft entries [%d,%d] are missing between the last snapshot and the start of the log", base.Index+1, first-1)
 		}
 		if err := checkLog(logs, base.Index+1, last, self); err != nil {
 			return StartState{}, err

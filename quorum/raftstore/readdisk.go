@@ -97,7 +97,8 @@ func readNewestSnapshot(dir string) (*DiskState, error) {
 	var list []snapshotDir
 	for _, e := range entries {
 		s := snapshotDir{name: e.Name()}
-		if n, err := fmt.Sscanf(s.name, "%d-%d-%d", &s.term, &s.index, &s.ms); err == nil && n == 3 && fmt.Sprintf("%d-%d-%d", s.term, s.index, s.ms) == s.name {
+		n, err := fmt.Sscanf(s.name, "%d-%d-%d", &s.term, &s.index, &s.ms)
+		if err == nil && n == 3 && fmt.Sprintf("%d-%d-%d", s.term, s.index, s.ms) == s.name {
 			list = append(list, s)
 		}
 	}
@@ -113,7 +114,8 @@ func readNewestSnapshot(dir string) (*DiskState, error) {
 		}
 		return &DiskState{
 			SnapshotIndex: s.index, SnapshotTerm: s.term, SnapshotOffset: img.AppliedOffset(),
-			LastIndex: s.index, LastTerm: s.term, Image: img, Committed: img, Trouble: faults, snapshotPath: filepath.Join(dir, s.name),
+			LastIndex: s.index, LastTerm: s.term, Image: img, Committed: img,
+			Trouble: faults, snapshotPath: filepath.Join(dir, s.name),
 		}, nil
 	}
 	if faults == nil {
@@ -226,7 +228,8 @@ func (d *DiskState) Summary(dir string, applied *fsm.Image) (*quorumv1.DiskSumma
 		if err != nil {
 			return nil, fmt.Errorf("read the raft configuration: %w", err)
 		}
-		s.Members = append(s.Members, &quorumv1.DiskMember{NodeId: peer.NodeID, DirectoryId: peer.Directory.Bytes(), Voter: server.Suffrage == raft.Voter})
+		s.Members = append(s.Members,
+			&quorumv1.DiskMember{NodeId: peer.NodeID, DirectoryId: peer.Directory.Bytes(), Voter: server.Suffrage == raft.Voter})
 	}
 	return s, nil
 }
@@ -277,7 +280,8 @@ func ReadImageAt(dir string, next int64) (*fsm.Image, error) {
 		return r.entry(e)
 	})
 	if got := r.Image.NextOffset(); got != next {
-		return nil, errors.Join(fmt.Errorf("no entry in %s ends at metadata offset %d; the nearest ends at %d", dir, next-1, got-1), err)
+		return nil, errors.Join(fmt.Errorf("no entry in %s ends at metadata offset %d; the nearest ends at %d",
+			dir, next-1, got-1), err)
 	}
 	return r.Image, nil
 }

@@ -15,7 +15,8 @@ func storeLogs(t *testing.T, store Engine, from, to uint64, bytes int) {
 	t.Helper()
 	var logs []*raft.Log
 	for index := from; index < to; index++ {
-		logs = append(logs, &raft.Log{Index: index, Term: 2, Type: raft.LogCommand, Data: append([]byte{byte(index)}, make([]byte, bytes)...)})
+		logs = append(logs,
+			&raft.Log{Index: index, Term: 2, Type: raft.LogCommand, Data: append([]byte{byte(index)}, make([]byte, bytes)...)})
 	}
 	if err := store.StoreLogs(logs); err != nil {
 		t.Fatal(err)

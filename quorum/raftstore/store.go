@@ -7,7 +7,8 @@
 //   - No write follows a failed write.
 //   - A snapshot is verified before Raft may compact the log behind it.
 //
-// Tools use [ReadLog] and [ReadDisk], which never write to the directory. docs/internals/formats/raft-store.md describes the files.
+// Tools use [ReadLog] and [ReadDisk], which never write to the directory.
+// docs/internals/formats/raft-store.md describes the files.
 package raftstore
 
 import (

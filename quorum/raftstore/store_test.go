@@ -103,7 +103,8 @@ func TestHeldTermIsNotAVote(t *testing.T) {
 	if candidate, err := g.Get(keyLastVoteCand); string(candidate) != "a" || err != nil {
 		t.Errorf("candidate %q, %v", candidate, err)
 	}
-	if err := newStore(&crashingEngine{InmemStore: raft.NewInmemStore(), left: 100}, noFatal).Set(keyLastVoteCand, []byte("x")); err == nil {
+	if err := newStore(&crashingEngine{InmemStore: raft.NewInmemStore(), left: 100}, noFatal).Set(keyLastVoteCand,
+		[]byte("x")); err == nil {
 		t.Error("a candidate without a term was written")
 	}
 }
@@ -271,7 +272,9 @@ func TestCompactionDoesNotHoldUpAppends(t *testing.T) {
 		want        [][2]uint64
 	}{
 		"a short head": {1, 10, [][2]uint64{{1, 10}}},
-		"a long head":  {1, 2*deleteMax + 1, [][2]uint64{{1, deleteMax}, {deleteMax + 1, 2 * deleteMax}, {2*deleteMax + 1, 2*deleteMax + 1}}},
+		"a long head": {
+			1, 2*deleteMax + 1, [][2]uint64{{1, deleteMax}, {deleteMax + 1, 2 * deleteMax}, {2*deleteMax + 1, 2*deleteMax + 1}},
+		},
 		"whole pieces": {1, 2 * deleteMax, [][2]uint64{{1, deleteMax}, {deleteMax + 1, 2 * deleteMax}}},
 		"the tail":     {5, entries, [][2]uint64{{5, entries}}},
 		"all of it":    {1, entries, [][2]uint64{{1, entries}}},

@@ -56,8 +56,9 @@ func runNode(spec string) error {
 		return err
 	}
 	node, err := quorum.Open(quorum.Config{
-		NodeID: int32(id), DataDir: part[1], Advertised: quorum.Endpoint{Host: "127.0.0.1"}, Defaults: controller.KafkaDefaults(),
-		Logger: hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: os.Stderr}),
+		NodeID: int32(id), DataDir: part[1], Advertised: quorum.Endpoint{Host: "127.0.0.1"},
+		Defaults: controller.KafkaDefaults(),
+		Logger:   hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: os.Stderr}),
 	}, listener)
 	if err != nil {
 		return err

@@ -97,11 +97,13 @@ func newestLineage(all []Witness) ([]Witness, error) {
 	for _, w := range all {
 		switch {
 		case w.ClusterID != newest.ClusterID:
-			return nil, fmt.Errorf("%s belongs to cluster %s, but %s belongs to cluster %s", newest.Name, newest.ClusterID, w.Name, w.ClusterID)
+			return nil, fmt.Errorf("%s belongs to cluster %s, but %s belongs to cluster %s",
+				newest.Name, newest.ClusterID, w.Name, w.ClusterID)
 		case w.Lineage == newest.Lineage:
 			list = append(list, w)
 		case w.Lineage.Number == newest.Lineage.Number:
-			return nil, fmt.Errorf("%s has lineage %s, but %s has lineage %s from a different restore", newest.Name, newest.Lineage, w.Name, w.Lineage)
+			return nil, fmt.Errorf("%s has lineage %s, but %s has lineage %s from a different restore",
+				newest.Name, newest.Lineage, w.Name, w.Lineage)
 		}
 	}
 	return list, nil

@@ -137,7 +137,8 @@ func Find(m Member, responses map[string]Response) Finding {
 // nodes registered in img. The image is needed when no quorum disk is left, or when the survivors were lagging.
 func (c *Choice) Members(img *fsm.Image) []Member {
 	var members []Member
-	if newest := slices.MaxFunc(c.Witnesses, func(a, b Witness) int { return compareLogs(a.Log, b.Log) }); newest.Log != nil {
+	newest := slices.MaxFunc(c.Witnesses, func(a, b Witness) int { return compareLogs(a.Log, b.Log) })
+	if newest.Log != nil {
 		members = slices.Clone(newest.Log.Members)
 	}
 	for node := range img.Controllers() {

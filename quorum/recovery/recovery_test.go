@@ -126,7 +126,8 @@ func TestMisses(t *testing.T) {
 
 func TestReportText(t *testing.T) {
 	a, b := disk("node 101", Position{2, 10}, Position{2, 12}), heard(broker(1, Position{2, 10}), Position{2, 10})
-	complete, incomplete := mustChoose(t, a, b).Report([]int32{1}), mustChoose(t, a, stopped(broker(2, Position{3, 11}))).Report([]int32{1, 2})
+	complete, incomplete := mustChoose(t, a, b).Report([]int32{1}), mustChoose(t,
+		a, stopped(broker(2, Position{3, 11}))).Report([]int32{1, 2})
 	const want = `source     node 101 (cluster c, lineage 1/AQAAAAAAAAAAAAAAAAAAAA)
 kept       all metadata offsets up to 9; committed according to node 101, broker 1
 uncertain  offsets 10 to 11: possibly never acknowledged, but in effect after the recovery
@@ -144,7 +145,8 @@ unknown    offset 11 and later, if the lost nodes had any
            these brokers were not available and may have more: 1 2
 warning    the copy of broker 2 cannot be used: it has stopped
 `
-	if got := complete.String() + "\n" + incomplete.String(); got != want || !complete.Complete() || incomplete.Complete() {
+	got := complete.String() + "\n" + incomplete.String()
+	if got != want || !complete.Complete() || incomplete.Complete() {
 		t.Errorf("got:\n%s", got)
 	}
 }
@@ -193,11 +195,15 @@ func TestElectable(t *testing.T) {
 }
 
 func TestFind(t *testing.T) {
-	responses := map[string]Response{"closed": {Refused: true}, "empty": {NodeID: 1, Directory: fsm.UUID{9}}, "other": {NodeID: 2, Directory: fsm.UUID{2}}}
+	responses := map[string]Response{
+		"closed": {Refused: true}, "empty": {NodeID: 1, Directory: fsm.UUID{9}}, "other": {NodeID: 2, Directory: fsm.UUID{2}},
+	}
 	for addresses, want := range map[string]Finding{
-		"": Unreachable, "silent": Unreachable, "closed": Stopped, "other": Stopped, "empty": Replaced, "empty closed": Replaced, "empty silent": Unreachable,
+		"": Unreachable, "silent": Unreachable, "closed": Stopped, "other": Stopped,
+		"empty": Replaced, "empty closed": Replaced, "empty silent": Unreachable,
 	} {
-		if got := Find(Member{NodeID: 1, Directory: fsm.UUID{1}, Addresses: strings.Fields(addresses)}, responses); got != want {
+		got := Find(Member{NodeID: 1, Directory: fsm.UUID{1}, Addresses: strings.Fields(addresses)}, responses)
+		if got != want {
 			t.Errorf("%q: got %d, want %d", addresses, got, want)
 		}
 	}
@@ -207,7 +213,9 @@ func TestFind(t *testing.T) {
 }
 
 func TestLacks(t *testing.T) {
-	for q, want := range map[Position]bool{{5, 110}: false, {5, 101}: false, {4, 100}: false, {5, 111}: true, {4, 101}: true, {6, 90}: true} {
+	for q, want := range map[Position]bool{
+		{5, 110}: false, {5, 101}: false, {4, 100}: false, {5, 111}: true, {4, 101}: true, {6, 90}: true,
+	} {
 		if got := (Position{5, 110}).Lacks(q, 100); got != want {
 			t.Errorf("%v: got %t", q, got)
 		}

@@ -22,8 +22,8 @@ func (r Range) Empty() bool { return r.Next <= r.First }
 // Contains reports whether offset is in the range.
 func (r Range) Contains(offset int64) bool { return r.First <= offset && offset < r.Next }
 
-// Report assigns every metadata offset of the old lineage to one of four classes. docs/internals/formats/recovery-report.md
-// describes its JSON form.
+// Report assigns every metadata offset of the old lineage to one of four classes.
+// docs/internals/formats/recovery-report.md describes its JSON form.
 type Report struct {
 	ClusterID string `json:"cluster_id"`
 	// Lineage is the lineage of the lost quorum.
@@ -104,7 +104,8 @@ func (c *Choice) Report(brokers []int32) *Report {
 // unproven returns the brokers that are not absent, but that cannot prove that they kept their unsynced metadata.
 func (c *Choice) unproven(brokers, absent []int32) []int32 {
 	return slices.DeleteFunc(append([]int32{}, brokers...), func(id int32) bool {
-		return slices.Contains(absent, id) || slices.ContainsFunc(c.Witnesses, func(w Witness) bool { return w.BrokerID == id && w.Intact })
+		return slices.Contains(absent, id) ||
+			slices.ContainsFunc(c.Witnesses, func(w Witness) bool { return w.BrokerID == id && w.Intact })
 	})
 }
 
@@ -143,7 +144,8 @@ func (r *Report) Rows() (rows [][]string) {
 		}
 	}
 	section("source", fmt.Sprintf("%s (cluster %s, lineage %s)", r.Source, r.ClusterID, r.Lineage))
-	section("kept", fmt.Sprintf("all metadata offsets up to %d; committed according to %s", r.Kept.Next-1, strings.Join(r.Kept.ProvedBy, ", ")))
+	section("kept", fmt.Sprintf("all metadata offsets up to %d; committed according to %s",
+		r.Kept.Next-1, strings.Join(r.Kept.ProvedBy, ", ")))
 	section("uncertain", r.uncertainLines()...)
 	section("lost", r.lostLines()...)
 	section("unknown", r.unknownLines()...)
@@ -168,7 +170,8 @@ func (r *Report) uncertainLines() []string {
 		if i == 0 && c.First > r.Uncertain.First {
 			lines = append(lines, fmt.Sprintf("  %s: not listed", Range{First: r.Uncertain.First, Next: c.First}.Text()))
 		}
-		lines = append(lines, fmt.Sprintf("  %s, %s, %s by %s: %s", c.Text(), c.Time.Format(timeLayout), c.Request, c.Principal, c.Description))
+		lines = append(lines, fmt.Sprintf("  %s, %s, %s by %s: %s",
+			c.Text(), c.Time.Format(timeLayout), c.Request, c.Principal, c.Description))
 	}
 	return lines
 }
@@ -177,7 +180,8 @@ func (r *Report) lostLines() []string {
 	if r.Lost.Empty() {
 		return []string{"no committed change that a witness has seen is missing"}
 	}
-	return []string{fmt.Sprintf("%s: committed according to %s, but in no available copy", r.Lost.Text(), strings.Join(r.Lost.ProvedBy, ", "))}
+	return []string{fmt.Sprintf("%s: committed according to %s, but in no available copy",
+		r.Lost.Text(), strings.Join(r.Lost.ProvedBy, ", "))}
 }
 
 func (r *Report) unknownLines() []string {

@@ -31,7 +31,8 @@ func (s *Sighting) Refusal(fix string) error {
 	if s == nil {
 		return nil
 	}
-	return exit.Refused(fix, "a quorum of cluster %s is running: broker %d reports that node %d is the active controller", s.ClusterID, s.Broker, s.Controller)
+	return exit.Refused(fix, "a quorum of cluster %s is running: broker %d reports that node %d is the active controller",
+		s.ClusterID, s.Broker, s.Controller)
 }
 
 // RestoreEvidence is what a restore has found of the quorum that it replaces.
@@ -70,7 +71,8 @@ func CheckRestore(e RestoreEvidence) (running []int32, err error) {
 	if e.Committed {
 		fix = fixReturned
 	}
-	return running, exit.Refused(fix, "a quorum of cluster %s is running: %d of its %d voters answer (%s), and this restore would stop them permanently",
+	return running, exit.Refused(fix,
+		"a quorum of cluster %s is running: %d of its %d voters answer (%s), and this restore would stop them permanently",
 		e.Plan.GetClusterId(), len(running), voters, JoinIDs(running))
 }
 
@@ -95,7 +97,8 @@ func Newer(snapshot *fsm.Image, copies []Witness, running []int32) (newer []stri
 
 // IsOldMember reports whether a node belongs to a quorum other than the one that plan creates.
 func IsOldMember(s *quorumv1.StatusResponse, plan *quorumv1.Plan) bool {
-	return s.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED && !bytes.Equal(s.GetPlan().GetPlanId(), plan.GetPlanId())
+	return s.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED &&
+		!bytes.Equal(s.GetPlan().GetPlanId(), plan.GetPlanId())
 }
 
 // runningMajority looks for a member that has a majority of its voters among members, with its own lineage. It returns
@@ -105,7 +108,8 @@ func runningMajority(members []*quorumv1.StatusResponse) ([]int32, int) {
 		var ids []int32
 		for _, v := range s.GetVoters() {
 			if slices.ContainsFunc(members, func(m *quorumv1.StatusResponse) bool {
-				return bytes.Equal(m.GetDirectoryId(), v.GetDirectoryId()) && bytes.Equal(m.GetLineage().GetUuid(), s.GetLineage().GetUuid())
+				return bytes.Equal(m.GetDirectoryId(), v.GetDirectoryId()) &&
+					bytes.Equal(m.GetLineage().GetUuid(), s.GetLineage().GetUuid())
 			}) {
 				ids = append(ids, v.GetNodeId())
 			}
@@ -137,7 +141,8 @@ type Evidence struct {
 func (e *Evidence) CheckNoLeader() error {
 	for _, s := range e.Survivors {
 		if s.Leader >= 0 && !e.RolledBack {
-			return exit.Refused(FixNoRecovery, "the quorum has not lost its majority: node %d reports that node %d is the leader", s.NodeID, s.Leader)
+			return exit.Refused(FixNoRecovery,
+				"the quorum has not lost its majority: node %d reports that node %d is the leader", s.NodeID, s.Leader)
 		}
 	}
 	return nil
@@ -159,16 +164,19 @@ func (e *Evidence) CheckSurvivors() error {
 	if ids := Electable(survivors); ids != nil && !e.RolledBack {
 		return exit.Refused(fix, "the quorum has not lost its majority: nodes %s can elect a leader", JoinIDs(ids))
 	}
-	if ids := Electable(slices.DeleteFunc(slices.Clone(survivors), func(s Survivor) bool { return s.NewVoter })); ids != nil { // possible only after a rollback
+	ids := Electable(slices.DeleteFunc(slices.Clone(survivors), func(s Survivor) bool { return s.NewVoter }))
+	if ids != nil { // possible only after a rollback
 		return exit.Refused("nothing was changed; add them to --voters, or stop them and name them in --lost",
 			"nodes %s would keep running as a second quorum", JoinIDs(ids))
 	}
-	for _, s := range survivors { // if no leader has reported the rollback, the highest offset does not identify the best copy
+	// If no leader has reported the rollback, the highest offset does not identify the best copy.
+	for _, s := range survivors {
 		if i := slices.IndexFunc(s.Brokers, (*quorumv1.BrokerPosition).GetLost); i >= 0 && !e.RolledBack {
 			return exit.Refused("nothing was changed. Choose one copy. To keep the node's metadata, stop the broker and wait 10 s. "+
 				"To keep the broker's metadata, start the other quorum nodes and add them to --voters. "+
 				"If their disks are lost, start this node with an empty directory instead, and stop the brokers that have followed it",
-				"the quorum's disks were rolled back: broker %d and node %d have different committed records at the same offsets", s.Brokers[i].GetBrokerId(), s.NodeID)
+				"the quorum's disks were rolled back: broker %d and node %d have different committed records at the same offsets",
+				s.Brokers[i].GetBrokerId(), s.NodeID)
 		}
 	}
 	return nil
@@ -205,7 +213,8 @@ func CheckRecovery(e Evidence) (unreachable []int32, err error) {
 func CheckResume(nodes []*quorumv1.StatusResponse, sighting *Sighting) error {
 	for _, s := range nodes {
 		if s.GetLeaderId() >= 0 {
-			return exit.Refused(fixReturned, "the old quorum works again: node %d reports that node %d is the leader", s.GetNodeId(), s.GetLeaderId())
+			return exit.Refused(fixReturned, "the old quorum works again: node %d reports that node %d is the leader",
+				s.GetNodeId(), s.GetLeaderId())
 		}
 	}
 	return sighting.Refusal(fixReturned)

@@ -15,7 +15,8 @@ var sighting = &Sighting{ClusterID: "c", Broker: 7, Controller: 2}
 // checkRefusal checks that err is nil if want is empty, and otherwise a refusal with that text in its cause or fix.
 func checkRefusal(t *testing.T, name string, err error, want string) {
 	t.Helper()
-	if refused, ok := exit.AsRefused(err); want == "" && err != nil || want != "" && (!ok || !strings.Contains(refused.Cause+refused.Fix, want)) {
+	refused, ok := exit.AsRefused(err)
+	if want == "" && err != nil || want != "" && (!ok || !strings.Contains(refused.Cause+refused.Fix, want)) {
 		t.Errorf("%s: got %v, want %q", name, err, want)
 	}
 }
@@ -26,7 +27,9 @@ func oldNodes(ids ...int32) (list []*quorumv1.StatusResponse) {
 		list = append(list, &quorumv1.StatusResponse{
 			NodeId: id, DirectoryId: []byte{byte(id)}, State: quorumv1.NodeState_NODE_STATE_FORMATTED, LeaderId: -1,
 			Plan: &quorumv1.Plan{PlanId: []byte("old")}, Lineage: firstLineage.Proto(),
-			Voters: []*quorumv1.Voter{{NodeId: 1, DirectoryId: []byte{1}}, {NodeId: 2, DirectoryId: []byte{2}}, {NodeId: 3, DirectoryId: []byte{3}}},
+			Voters: []*quorumv1.Voter{
+				{NodeId: 1, DirectoryId: []byte{1}}, {NodeId: 2, DirectoryId: []byte{2}}, {NodeId: 3, DirectoryId: []byte{3}},
+			},
 		})
 	}
 	return list
@@ -39,11 +42,13 @@ func TestRulesOfARestore(t *testing.T) {
 		running []int32
 		want    string
 	}{
-		"a majority runs":             {func(*evidence) {}, []int32{1, 3}, "--yes-end-the-running-quorum"},
-		"silent nodes are stopped":    {func(e *evidence) { e.Nodes = oldNodes(1) }, nil, ""},
-		"a broker sees a controller":  {func(e *evidence) { e.Nodes, e.Sighting = nil, sighting }, nil, "broker 7 reports"},
-		"the operator permits it":     {func(e *evidence) { e.EndRunning, e.Sighting = true, sighting }, []int32{1, 3}, ""},
-		"the permission comes late":   {func(e *evidence) { e.EndRunning, e.Committed = true, true }, []int32{1, 3}, "To keep the old quorum"},
+		"a majority runs":            {func(*evidence) {}, []int32{1, 3}, "--yes-end-the-running-quorum"},
+		"silent nodes are stopped":   {func(e *evidence) { e.Nodes = oldNodes(1) }, nil, ""},
+		"a broker sees a controller": {func(e *evidence) { e.Nodes, e.Sighting = nil, sighting }, nil, "broker 7 reports"},
+		"the operator permits it":    {func(e *evidence) { e.EndRunning, e.Sighting = true, sighting }, []int32{1, 3}, ""},
+		"the permission comes late": {func(e *evidence) {
+			e.EndRunning, e.Committed = true, true
+		}, []int32{1, 3}, "To keep the old quorum"},
 		"the plan has the permission": {func(e *evidence) { e.Plan.Snapshot.EndsRunning, e.Committed = true, true }, []int32{1, 3}, ""},
 		"a node has the new plan":     {func(e *evidence) { e.Nodes[0].Plan = e.Plan }, nil, ""},
 		"a node has another lineage":  {func(e *evidence) { e.Nodes[0].Lineage = nil }, nil, ""},
@@ -83,7 +88,9 @@ func TestRulesOfARecovery(t *testing.T) {
 	} {
 		e := Evidence{
 			Responses: map[string]Response{"closed": {Refused: true}}, Lost: []int32{2, 3},
-			Members: []Member{{NodeID: 2, Directory: fsm.UUID{2}, Addresses: []string{"closed"}}, {NodeID: 3, Directory: fsm.UUID{3}, Addresses: []string{"silent"}}},
+			Members: []Member{{
+				NodeID: 2, Directory: fsm.UUID{2}, Addresses: []string{"closed"},
+			}, {NodeID: 3, Directory: fsm.UUID{3}, Addresses: []string{"silent"}}},
 		}
 		add(&e, 1)
 		test.change(&e)

@@ -81,7 +81,8 @@ func FromImage(name string, brokerID int32, img *fsm.Image) Witness {
 	return w
 }
 
-// AddImage sets the fields that only the copy's newest image has. It keeps no reference to the image, which may be large.
+// AddImage sets the fields that only the copy's newest image has.
+// It keeps no reference to the image, which may be large.
 func (w *Witness) AddImage(img *fsm.Image) {
 	w.Reached = Position{Epoch: max(img.ControllerEpoch(), img.EpochBase()), Next: img.NextOffset()}
 	w.Ancestors = img.Lineage().Ancestors
@@ -96,7 +97,8 @@ func (w *Witness) AddImage(img *fsm.Image) {
 func FromBroker(b *quorumv1.BrokerPosition) (Witness, error) {
 	w := Witness{
 		Name: fmt.Sprintf("broker %d", b.GetBrokerId()), BrokerID: b.GetBrokerId(), ClusterID: b.GetClusterId(),
-		Committed: PositionFromProto(b.GetApplied()), Announced: PositionFromProto(b.GetAnnounced()), VerifiedMs: b.GetLeaderVerifiedMs(),
+		Committed: PositionFromProto(b.GetApplied()),
+		Announced: PositionFromProto(b.GetAnnounced()), VerifiedMs: b.GetLeaderVerifiedMs(),
 		Intact: b.GetIntact() || b.GetLeaderVerifiedMs() > 0,
 	}
 	if b.GetFaulty() {
@@ -128,7 +130,8 @@ func FromDisk(name string, d *quorumv1.DiskSummary) (w Witness, err error) {
 	for _, b := range d.GetTail() {
 		end := PositionFromProto(b.GetEnd())
 		w.Tail = append(w.Tail, Change{
-			Range: Range{First: b.GetMetadataOffset(), Next: end.Next}, Epoch: end.Epoch, Time: time.UnixMilli(b.GetTimeMs()).UTC(),
+			Range: Range{First: b.GetMetadataOffset(), Next: end.Next},
+			Epoch: end.Epoch, Time: time.UnixMilli(b.GetTimeMs()).UTC(),
 			Principal: b.GetCause().GetPrincipal(), Request: b.GetCause().GetRequestKind(), Description: b.GetReason().GetText(),
 		})
 	}
@@ -137,7 +140,8 @@ func FromDisk(name string, d *quorumv1.DiskSummary) (w Witness, err error) {
 		if err != nil {
 			return w, fmt.Errorf("directory id of member %d: %w", m.GetNodeId(), err)
 		}
-		w.Log.Members = append(w.Log.Members, Member{NodeID: m.GetNodeId(), Directory: directory, Voter: m.GetVoter(), Addresses: m.GetAddresses()})
+		w.Log.Members = append(w.Log.Members,
+			Member{NodeID: m.GetNodeId(), Directory: directory, Voter: m.GetVoter(), Addresses: m.GetAddresses()})
 	}
 	w.Lineage, err = fsm.LineageIDFromProto(d.GetLineage())
 	return w, err

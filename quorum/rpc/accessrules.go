@@ -83,7 +83,8 @@ var accessRules = map[string]accessRule{
 	quorumv1.HealthService_ListHealth_FullMethodName:   {roles: allNodes, acl: describeCluster},
 	quorumv1.HealthService_ReadMetadata_FullMethodName: {roles: allNodes, acl: describeCluster},
 
-	// A quorum without a majority may have stale ACLs, and a recovery replaces them. A container inspects the nodes for init.
+	// A quorum without a majority may have stale ACLs, and a recovery replaces them.
+	// A container inspects the nodes for init.
 	quorumv1.RecoveryService_ReportPosition_FullMethodName:  {roles: brokers, sender: senderID},
 	quorumv1.RecoveryService_UploadCopy_FullMethodName:      {roles: brokers, sender: senderID},
 	quorumv1.RecoveryService_Inspect_FullMethodName:         {roles: controllers},
@@ -161,21 +162,23 @@ func all[Item any](items []Item, allowed func(Item) bool) bool {
 }
 
 func mayCreateTopics(c *call, req *controllerv1.CreateTopicsRequest) bool {
-	return c.may(authorizer.Create, authorizer.Cluster()) || all(req.GetTopics(), func(t *controllerv1.CreatableTopic) bool {
-		return c.may(authorizer.Create, authorizer.Topic(t.GetName()))
-	})
+	return c.may(authorizer.Create, authorizer.Cluster()) ||
+		all(req.GetTopics(), func(t *controllerv1.CreatableTopic) bool {
+			return c.may(authorizer.Create, authorizer.Topic(t.GetName()))
+		})
 }
 
 func mayDeleteTopics(c *call, req *controllerv1.DeleteTopicsRequest) bool {
-	return c.may(authorizer.Delete, authorizer.Cluster()) || all(req.GetTopics(), func(t *controllerv1.DeletableTopic) bool {
-		if len(t.GetTopicId()) == 0 {
-			return c.may(authorizer.Delete, authorizer.Topic(t.GetName()))
-		}
-		id, err := fsm.UUIDFromBytes(t.GetTopicId())
-		topic, exists := c.image.Topic(id)
-		// This does not use may, because the error would then reveal the topic's name.
-		return err == nil && exists && t.GetName() == "" && c.rights.Has(authorizer.Delete, authorizer.Topic(topic.Name()))
-	})
+	return c.may(authorizer.Delete, authorizer.Cluster()) ||
+		all(req.GetTopics(), func(t *controllerv1.DeletableTopic) bool {
+			if len(t.GetTopicId()) == 0 {
+				return c.may(authorizer.Delete, authorizer.Topic(t.GetName()))
+			}
+			id, err := fsm.UUIDFromBytes(t.GetTopicId())
+			topic, exists := c.image.Topic(id)
+			// This does not use may, because the error would then reveal the topic's name.
+			return err == nil && exists && t.GetName() == "" && c.rights.Has(authorizer.Delete, authorizer.Topic(topic.Name()))
+		})
 }
 
 func mayCreatePartitions(c *call, req *controllerv1.CreatePartitionsRequest) bool {
@@ -206,14 +209,15 @@ func mayChangeToken(c *call, req interface{ GetTokenId() string }) bool {
 }
 
 func mayListTokens(c *call, req *controllerv1.ListDelegationTokensRequest) bool {
-	return c.may(authorizer.Alter, authorizer.Cluster()) || len(req.GetOwners()) > 0 && all(req.GetOwners(), func(owner string) bool {
-		return owner == c.event.Client.Principal || c.may(authorizer.DescribeTokens, authorizer.User(owner))
-	})
+	return c.may(authorizer.Alter, authorizer.Cluster()) ||
+		len(req.GetOwners()) > 0 && all(req.GetOwners(), func(owner string) bool {
+			return owner == c.event.Client.Principal || c.may(authorizer.DescribeTokens, authorizer.User(owner))
+		})
 }
 
-// checkForwarder makes sure that a request with a broker's rights names the broker of the certificate. The decision then
-// refuses it unless that broker is registered, with that epoch. Only the active controller's image is recent enough
-// for this second check.
+// checkForwarder makes sure that a request with a broker's rights names the broker of the certificate. The decision
+// then refuses it unless that broker is registered, with that epoch. Only the active controller's image is recent
+// enough for this second check.
 //
 // A request that names no broker cannot be for another user. The skiff tool sends such requests with the certificate of
 // a container.
@@ -251,8 +255,8 @@ func (c *call) checkForwarder(message any) error {
 	return fmt.Errorf("%s does not name the forwarding broker", c.event.Request)
 }
 
-// isNode reports whether an allowed call shows that the caller is a node, and not an operator. Without node names in the
-// certificates a super user may act as any node, so only the message can show it.
+// isNode reports whether an allowed call shows that the caller is a node, and not an operator. Without node names in
+// the certificates a super user may act as any node, so only the message can show it.
 func (c *call) isNode(rule accessRule, message any) bool {
 	follow, _ := message.(*controllerv1.FollowRequest)
 	return c.event.Reason == access.ReasonNode &&

@@ -43,7 +43,8 @@ func doAdmin[Req withContext, Resp any](ctx context.Context, d Deps, decide deci
 
 // growing lists the requests that enlarge the metadata or move data and are not needed to keep the cluster running.
 var growing = map[string]bool{
-	"CreateTopics": true, "CreatePartitions": true, "UndeleteTopic": true, "AlterConfigs": true, "AlterReassignments": true,
+	"CreateTopics": true, "CreatePartitions": true, "UndeleteTopic": true,
+	"AlterConfigs": true, "AlterReassignments": true,
 	"AlterClientQuotas": true, "UpdateFeatures": true, "ElectLeaders": true, "ApplyBalance": true,
 	"CreateAcls": true, "AlterScramCredentials": true, "CreateDelegationToken": true,
 }
@@ -84,7 +85,8 @@ func (s *adminService) UnregisterBroker(ctx context.Context, req *controllerv1.U
 	resp, err := doAdmin(ctx, s.Deps, controller.UnregisterBroker, req, "UnregisterBroker")
 	if err == nil && lockout != nil {
 		resp = proto.CloneOf(resp) // retries may share the response
-		resp.Warning = fmt.Sprintf("the certificate of broker %d still works: %v; then run `skiff pki deny %s`", req.GetBrokerId(), lockout, name)
+		resp.Warning = fmt.Sprintf("the certificate of broker %d still works: %v; then run `skiff pki deny %s`",
+			req.GetBrokerId(), lockout, name)
 	}
 	return resp, err
 }
@@ -174,12 +176,14 @@ func (s *adminService) RemoveBrokers(ctx context.Context, req *controllerv1.Remo
 		lockout = s.CheckLockout(ctx, names)
 		req.KeepCertificate = lockout != nil
 	}
-	resp, err := withPlan(ctx, s, req.GetBrokerIds(), func(plan *controller.BalancePlan) (*controllerv1.RemoveBrokersResponse, error) {
-		return doAdmin(ctx, s.Deps, plan.RemoveBrokers, req, "RemoveBrokers")
-	})
+	resp, err := withPlan(ctx, s,
+		req.GetBrokerIds(), func(plan *controller.BalancePlan) (*controllerv1.RemoveBrokersResponse, error) {
+			return doAdmin(ctx, s.Deps, plan.RemoveBrokers, req, "RemoveBrokers")
+		})
 	if err == nil && lockout != nil {
 		resp = proto.CloneOf(resp) // retries may share the response
-		resp.Warnings = append(resp.Warnings, fmt.Sprintf("the brokers' certificates will still work: %v; then run `skiff pki deny`", lockout))
+		resp.Warnings = append(resp.Warnings,
+			fmt.Sprintf("the brokers' certificates will still work: %v; then run `skiff pki deny`", lockout))
 	}
 	return resp, err
 }

@@ -264,7 +264,8 @@ func (c *call) check(rule accessRule, message any) (problem error) {
 		return problem
 	case rule.acl == nil:
 		c.event.Reason = access.ReasonNotSuperUser
-		return fmt.Errorf("%s may not call %s: it is not in super.users of the quorum nodes", c.peer.Principal, c.event.Request)
+		return fmt.Errorf("%s may not call %s: it is not in super.users of the quorum nodes",
+			c.peer.Principal, c.event.Request)
 	case describeCluster(c, nil) && rule.acl(c, message):
 		c.event.Reason = access.ReasonAllowACL
 		return nil
@@ -287,10 +288,11 @@ func (c *call) may(op authorizer.Operation, resource authorizer.Resource) bool {
 // loginName matches the login names that the history shows. The caller chooses the text.
 var loginName = regexp.MustCompile(`^[\w.-]{1,32}$`)
 
-// attribute replaces the cause that a request claims with the authenticated caller. Only a broker may name another user.
+// attribute replaces the cause that a request claims with the authenticated caller.
+// Only a broker may name another user.
 //
-// The skiff tool claims to be Operator:LOGIN. That is kept in the address, as in alice@10.0.0.7:41234, because operators
-// often share one certificate.
+// The skiff tool claims to be Operator:LOGIN. That is kept in the address, as in alice@10.0.0.7:41234, because
+// operators often share one certificate.
 func (c *call) attribute(message any, address string) {
 	request, ok := message.(proto.Message)
 	if !ok {

@@ -103,7 +103,8 @@ func (s *brokerService) ReportInventory(stream inventoryStream) error {
 	case s.reports <- struct{}{}:
 		defer func() { <-s.reports }()
 	case <-ctx.Done():
-		return s.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "the controller is already receiving %d inventories; retry later", maxReports)
+		return s.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
+			"the controller is already receiving %d inventories; retry later", maxReports)
 	}
 	report, err := s.receiveReport(stream)
 	if err != nil {
@@ -134,7 +135,8 @@ func (s *brokerService) receiveReport(stream inventoryStream) (*controller.Inven
 			first = part
 			report = controller.NewInventoryReport(part.GetBrokerId(), part.GetBrokerEpoch(), part.GetMetadataOffset())
 		}
-		if part.GetBrokerId() != first.GetBrokerId() || part.GetBrokerEpoch() != first.GetBrokerEpoch() || part.GetMetadataOffset() != first.GetMetadataOffset() {
+		if part.GetBrokerId() != first.GetBrokerId() || part.GetBrokerEpoch() != first.GetBrokerEpoch() ||
+			part.GetMetadataOffset() != first.GetMetadataOffset() {
 			return nil, s.refuse(invalid, "the messages of an inventory differ in broker id, broker epoch or metadata offset")
 		}
 		if err := report.Add(part.GetReplicas()); err != nil {

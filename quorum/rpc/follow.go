@@ -46,7 +46,8 @@ func (s *metadataService) follow(ctx context.Context, req *controllerv1.FollowRe
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
 	default:
-		return s.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "this node has reached its limit of %d metadata streams; use another quorum node", cap(s.slots))
+		return s.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
+			"this node has reached its limit of %d metadata streams; use another quorum node", cap(s.slots))
 	}
 	at, err := positionOf(req)
 	if err != nil {
@@ -149,7 +150,8 @@ func (f *follower) run(ctx context.Context) error {
 					"the caller's metadata (lineage %s) and this node's (lineage %s) come from quorums that were initialised separately", f.lineage, img.Lineage().ID)
 			}
 			return f.refuse(controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND,
-				"the caller's metadata (lineage %s) comes from a different restore than this node's (lineage %s)", f.lineage, img.Lineage().ID)
+				"the caller's metadata (lineage %s) comes from a different restore than this node's (lineage %s)",
+				f.lineage, img.Lineage().ID)
 		}
 		if errors.Is(err, feed.ErrTooOld) {
 			err = f.sendSnapshot(ctx)
@@ -160,8 +162,8 @@ func (f *follower) run(ctx context.Context) error {
 	}
 }
 
-// checkNotDiverged refuses a follower with entries that the quorum has lost in a rollback. Further entries would corrupt
-// its copy, and a snapshot would replace it. A recovery needs that copy.
+// checkNotDiverged refuses a follower with entries that the quorum has lost in a rollback. Further entries would
+// corrupt its copy, and a snapshot would replace it. A recovery needs that copy.
 func (f *follower) checkNotDiverged(ctx context.Context) error {
 	if f.unchecked != nil && f.HasDiverged != nil && f.HasDiverged(ctx, f.unchecked) {
 		return f.refuse(controllerv1.ErrorCode_ERROR_CODE_FROZEN,
@@ -181,7 +183,8 @@ func (f *follower) servableImage() (*fsm.Image, error) {
 		return nil, f.refuse(controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED, "this node has no metadata yet")
 	}
 	if _, claimed := img.Claim(); !claimed {
-		return nil, f.refuse(controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, "this node has not seen an active controller yet (lineage %s)", img.Lineage().ID)
+		return nil, f.refuse(controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER,
+			"this node has not seen an active controller yet (lineage %s)", img.Lineage().ID)
 	}
 	return img, nil
 }

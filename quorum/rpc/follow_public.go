@@ -27,9 +27,10 @@ func newPublicService(d Deps) *metadataService {
 
 // FollowPublic is Follow without the secrets.
 func (s *metadataService) FollowPublic(req *controllerv1.FollowPublicRequest, stream grpc.ServerStreamingServer[controllerv1.FollowPublicResponse]) error {
-	return s.forPublic.follow(stream.Context(), req.GetPosition(), publicSend(func(part *controllerv1.FollowResponse) error {
-		return stream.Send(&controllerv1.FollowPublicResponse{Part: part})
-	}))
+	return s.forPublic.follow(stream.Context(),
+		req.GetPosition(), publicSend(func(part *controllerv1.FollowResponse) error {
+			return stream.Send(&controllerv1.FollowPublicResponse{Part: part})
+		}))
 }
 
 // ReplayPublic streams a range of the history without the secrets.

@@ -145,7 +145,8 @@ func NewHeartbeatResult(img *fsm.Image, req *controllerv1.SessionRequest, decide
 	case active.IsRefused(err, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER):
 		return HeartbeatResult{NotActive: true}
 	case err != nil:
-		return HeartbeatResult{Response: currentStateResponse(img, req), Gone: req.GetGoodbye() && registered(img, req.GetBrokerId(), req.GetBrokerEpoch())}
+		return HeartbeatResult{Response: currentStateResponse(img, req), Gone: req.GetGoodbye() &&
+			registered(img, req.GetBrokerId(), req.GetBrokerEpoch())}
 	}
 	return HeartbeatResult{Response: decided}
 }

@@ -51,7 +51,8 @@ func TestAGoodbyeWaitsBehindTheHeartbeatThatIsBeingDecided(t *testing.T) {
 		{&second, goodbye, rpc.Wait, false},
 		{&second, goodbye, rpc.Respond, false}, // a goodbye is already waiting
 	} {
-		if h := coalescer.Accept(c.session, img, c.req, "goodbye"); h.Action != c.want || h.RenewsSession != c.heard || (h.Response != nil) != (c.want == rpc.Respond) {
+		h := coalescer.Accept(c.session, img, c.req, "goodbye")
+		if h.Action != c.want || h.RenewsSession != c.heard || (h.Response != nil) != (c.want == rpc.Respond) {
 			t.Fatalf("heartbeat %d: %+v", i, h)
 		}
 	}
@@ -111,7 +112,8 @@ func TestASessionIsOfOneBroker(t *testing.T) {
 	coalescer := rpc.NewHeartbeatCoalescer[string]()
 	var s rpc.BrokerSession
 	coalescer.Accept(&s, img, &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch}, "")
-	if h := coalescer.Accept(&s, img, &controllerv1.SessionRequest{BrokerId: 2}, ""); h.Action != rpc.Reject || h.Refusal == nil || h.RenewsSession {
+	h := coalescer.Accept(&s, img, &controllerv1.SessionRequest{BrokerId: 2}, "")
+	if h.Action != rpc.Reject || h.Refusal == nil || h.RenewsSession {
 		t.Fatalf("a heartbeat of another broker: %+v", h)
 	}
 }

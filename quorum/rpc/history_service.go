@@ -53,7 +53,8 @@ type HistoryService struct {
 // NewHistoryService returns the service for one node.
 func NewHistoryService(deps HistoryDeps) *HistoryService {
 	return &HistoryService{
-		deps: deps, readers: make(chan struct{}, historyReadersMax), senders: make(chan struct{}, historySendersMax), replays: make(chan struct{}, historyReadersMax),
+		deps: deps, readers: make(chan struct{}, historyReadersMax),
+		senders: make(chan struct{}, historySendersMax), replays: make(chan struct{}, historyReadersMax),
 	}
 }
 
@@ -286,7 +287,8 @@ func nextOffset(ctx context.Context, l *history.Log, at *quorumv1.AsOf) (int64, 
 func (s *HistoryService) statusOf(err error) error {
 	if errors.Is(err, history.ErrBeforeRestore) {
 		return Refusal(codes.OutOfRange, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			fmt.Sprintf("node %d: %v; to see older metadata, run `skiff snapshot inspect FILE` on a snapshot from that time", s.deps.NodeID, err), "")
+			fmt.Sprintf("node %d: %v; to see older metadata, run `skiff snapshot inspect FILE` on a snapshot from that time",
+				s.deps.NodeID, err), "")
 	}
 	if errors.Is(err, history.ErrNotKept) {
 		return Refusal(codes.OutOfRange, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
@@ -300,7 +302,8 @@ func (s *HistoryService) statusOf(err error) error {
 func (s *HistoryService) Entries(req *quorumv1.EntriesRequest, stream grpc.ServerStreamingServer[quorumv1.EntriesResponse]) error {
 	uuid, err := fsm.UUIDFromBytes(req.GetLineage().GetUuid())
 	if err != nil || req.GetFrom() < 0 || req.GetNext() <= req.GetFrom() {
-		return status.Errorf(codes.InvalidArgument, "invalid request: metadata offsets %d to %d of lineage %x", req.GetFrom(), req.GetNext(), req.GetLineage().GetUuid())
+		return status.Errorf(codes.InvalidArgument, "invalid request: metadata offsets %d to %d of lineage %x",
+			req.GetFrom(), req.GetNext(), req.GetLineage().GetUuid())
 	}
 	if f := s.deps.Fault(); f != nil {
 		return Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_FROZEN,

@@ -46,8 +46,9 @@ func (i identity) check(ctx context.Context, method string) (metadata.MD, error)
 	lineage := first(said, LineageKey)
 	if lineage != "" && lineage != img.Lineage().ID.String() && checksLineage(method) {
 		return own, statusOf(&controllerv1.Error{
-			Code:    controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND,
-			Message: fmt.Sprintf("the quorum was restored: the caller's metadata has lineage %s, but this node has lineage %s", lineage, img.Lineage().ID),
+			Code: controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND,
+			Message: fmt.Sprintf("the quorum was restored: the caller's metadata has lineage %s, but this node has lineage %s",
+				lineage, img.Lineage().ID),
 		})
 	}
 	return own, nil

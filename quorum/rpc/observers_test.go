@@ -13,7 +13,8 @@ import (
 func grown(t *testing.T, brokerEpoch int64, records int) *fsm.Image {
 	t.Helper()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{1}}.Proto(), NextMetadataOffset: brokerEpoch,
+		ClusterId: fsm.UUID{1}.String(),
+		Lineage:   fsm.LineageID{Number: 1, UUID: fsm.UUID{1}}.Proto(), NextMetadataOffset: brokerEpoch,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +56,8 @@ func TestObserverCaughtUpTime(t *testing.T) {
 		if len(list) != 1 {
 			t.Fatalf("%v", list)
 		}
-		if got := list[0]; got.GetBrokerId() != 1 || got.GetNextMetadataOffset() != next || got.GetHeardMs() != ms(heard) || got.GetCaughtUpMs() != ms(caughtUp) ||
+		if got := list[0]; got.GetBrokerId() != 1 || got.GetNextMetadataOffset() != next ||
+			got.GetHeardMs() != ms(heard) || got.GetCaughtUpMs() != ms(caughtUp) ||
 			len(got.GetDirectoryId()) != 16 {
 			t.Errorf("%v, want next %d, heard at %d, caught up at %d", got, next, heard, caughtUp)
 		}

@@ -61,7 +61,8 @@ func serving(t *testing.T, conn *grpc.ClientConn, epoch int64) (stream, context.
 	ctx, cancel := context.WithCancel(context.Background())
 	t.Cleanup(cancel)
 	s := openSession(t, ctx, conn)
-	if resp := exchange(t, s, &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch}); resp.GetIsFenced() {
+	resp := exchange(t, s, &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch})
+	if resp.GetIsFenced() {
 		t.Fatal("the broker is fenced")
 	}
 	time.Sleep(10 * time.Millisecond)
@@ -134,7 +135,8 @@ func TestAGoodbyeIsDecidedAlthoughAHeartbeatIsPending(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		s := openSession(t, ctx, conn)
 		for _, goodbye := range []bool{false, true} { // a request to be unfenced, then the goodbye
-			if err := s.Send(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Goodbye: goodbye}); err != nil {
+			err := s.Send(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Goodbye: goodbye})
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -156,7 +158,8 @@ func TestFailedGoodbyeCountsAsADisconnect(t *testing.T) {
 		p.closed.Store(true)
 		go func() { _, _, _ = active.Do(context.Background(), n.Loop, blocked(15*time.Second), 0, nil, fsm.UUID{}) }()
 		time.Sleep(time.Second)
-		if err := s.Send(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Goodbye: true}); err != nil {
+		err := s.Send(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Goodbye: true})
+		if err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()

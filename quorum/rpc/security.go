@@ -32,7 +32,9 @@ func (s *securityService) ListAcls(ctx context.Context, req *controllerv1.ListAc
 	return doAdmin(ctx, s.Deps, controller.ListAcls, req, "ListAcls")
 }
 
-func (s *securityService) AlterScramCredentials(ctx context.Context, req *controllerv1.AlterScramCredentialsRequest) (*controllerv1.AlterScramCredentialsResponse, error) {
+func (s *securityService) AlterScramCredentials(
+	ctx context.Context, req *controllerv1.AlterScramCredentialsRequest,
+) (*controllerv1.AlterScramCredentialsResponse, error) {
 	return doAdmin(ctx, s.Deps, controller.AlterScramCredentials, req, "AlterScramCredentials")
 }
 
@@ -43,13 +45,16 @@ func (s *securityService) ListScramCredentials(ctx context.Context, req *control
 // CreateDelegationToken creates a token and adds its HMAC to the response. The HMAC is computed here, because responses
 // are stored in the metadata and must contain no secret. Other users can read request ids from the metadata, so a retry
 // succeeds only for the user who requested the token.
-func (s *securityService) CreateDelegationToken(ctx context.Context, req *controllerv1.CreateDelegationTokenRequest) (*controllerv1.CreateDelegationTokenResponse, error) {
+func (s *securityService) CreateDelegationToken(
+	ctx context.Context, req *controllerv1.CreateDelegationTokenRequest,
+) (*controllerv1.CreateDelegationTokenResponse, error) {
 	kept, err := doAdmin(ctx, s.Deps, controller.CreateDelegationToken, req, "CreateDelegationToken")
 	if err != nil || req.GetValidateOnly() {
 		return kept, err
 	}
 	if who := principalOf(req.GetContext()); who != kept.GetToken().GetRequester() {
-		return nil, s.refuse(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_OWNER_MISMATCH, "this request id belongs to a token that %s did not request; send the request with a new request id", who)
+		return nil, s.refuse(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_OWNER_MISMATCH,
+			"this request id belongs to a token that %s did not request; send the request with a new request id", who)
 	}
 	resp := proto.CloneOf(kept) // retries share the stored response
 	resp.Hmac = controller.TokenHMAC(s.TokenSecret, resp.GetToken().GetTokenId())
@@ -60,7 +65,9 @@ func (s *securityService) RenewDelegationToken(ctx context.Context, req *control
 	return doAdmin(ctx, s.Deps, controller.RenewDelegationToken, req, "RenewDelegationToken")
 }
 
-func (s *securityService) ExpireDelegationToken(ctx context.Context, req *controllerv1.ExpireDelegationTokenRequest) (*controllerv1.ExpireDelegationTokenResponse, error) {
+func (s *securityService) ExpireDelegationToken(
+	ctx context.Context, req *controllerv1.ExpireDelegationTokenRequest,
+) (*controllerv1.ExpireDelegationTokenResponse, error) {
 	return doAdmin(ctx, s.Deps, controller.ExpireDelegationToken, req, "ExpireDelegationToken")
 }
 
@@ -112,6 +119,8 @@ func (s *securityService) AllowCertificate(ctx context.Context, req *controllerv
 	return doAdmin(ctx, s.Deps, controller.AllowCertificate, req, "AllowCertificate")
 }
 
-func (s *securityService) ListDeniedCertificates(ctx context.Context, req *controllerv1.ListDeniedCertificatesRequest) (*controllerv1.ListDeniedCertificatesResponse, error) {
+func (s *securityService) ListDeniedCertificates(
+	ctx context.Context, req *controllerv1.ListDeniedCertificatesRequest,
+) (*controllerv1.ListDeniedCertificatesResponse, error) {
 	return doAdmin(ctx, s.Deps, controller.ListDeniedCertificates, req, "ListDeniedCertificates")
 }

@@ -48,7 +48,8 @@ func (s *sender) send(ctx context.Context, m *controllerv1.FollowResponse) error
 
 // sendSnapshot sends the messages of one snapshot.
 func (s *sender) sendSnapshot(ctx context.Context, begin *controllerv1.SnapshotBegin, chunks [][]byte) error {
-	if err := s.send(ctx, &controllerv1.FollowResponse{Kind: &controllerv1.FollowResponse_SnapshotBegin{SnapshotBegin: begin}}); err != nil {
+	if err := s.send(ctx,
+		&controllerv1.FollowResponse{Kind: &controllerv1.FollowResponse_SnapshotBegin{SnapshotBegin: begin}}); err != nil {
 		return err
 	}
 	for _, chunk := range chunks {

@@ -57,7 +57,8 @@ func (s *brokerService) Session(stream grpc.BidiStreamingServer[controllerv1.Ses
 	}
 	ss := &session{
 		brokerService: s, stream: stream,
-		responses: make(chan *controllerv1.SessionResponse, maxUnsent), sendLock: make(chan struct{}, 1), broken: make(chan error, 1),
+		responses: make(chan *controllerv1.SessionResponse, maxUnsent),
+		sendLock:  make(chan struct{}, 1), broken: make(chan error, 1),
 	}
 	go ss.receive()
 	return ss.finish(ss.wait(changed))
@@ -215,7 +216,8 @@ func (ss *session) respond(broker int32, resp *controllerv1.SessionResponse) err
 	select {
 	case ss.responses <- resp:
 	default:
-		return ss.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "%d heartbeat responses are queued, because broker %d does not read them", maxUnsent, broker)
+		return ss.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
+			"%d heartbeat responses are queued, because broker %d does not read them", maxUnsent, broker)
 	}
 	for len(ss.responses) > 0 {
 		select {

@@ -38,7 +38,8 @@ func edge(t *testing.T, opts rpctest.Options, test func(t *testing.T, n *rpctest
 
 func dial(t *testing.T, q *rpctest.Quorum) *grpc.ClientConn {
 	t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+q.Node(0).Addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(q.Dial))
+	conn, err := grpc.NewClient("passthrough:///"+q.Node(0).Addr,
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(q.Dial))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,17 +106,20 @@ func TestHeartbeatsUnfenceAndThenChangeNothing(t *testing.T) {
 	edge(t, rpctest.Options{}, func(t *testing.T, n *rpctest.Node, conn *grpc.ClientConn) {
 		epoch := registerBroker(t, conn, 1)
 		s := openSession(t, within(t, time.Minute), conn)
-		behind := exchange(t, s, &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch - 1, Sequence: 1})
+		behind := exchange(t, s,
+			&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch - 1, Sequence: 1})
 		if !behind.GetIsFenced() || behind.GetIsCaughtUp() {
 			t.Fatalf("a broker that is not caught up got %v", behind)
 		}
-		ready := exchange(t, s, &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Sequence: 2})
+		ready := exchange(t, s,
+			&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Sequence: 2})
 		if ready.GetIsFenced() || !ready.GetIsCaughtUp() || ready.GetMetadataOffset() != n.Image().AppliedOffset() {
 			t.Fatalf("a broker that is caught up got %v", ready)
 		}
 		entries := n.Loop.Status().Counts.Entries
 		for i := range int64(20) {
-			resp := exchange(t, s, &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Sequence: 3 + i})
+			resp := exchange(t, s,
+				&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Sequence: 3 + i})
 			if resp.GetIsFenced() || resp.GetControllerEpoch() != n.Image().ControllerEpoch() {
 				t.Fatalf("steady state: %v", resp)
 			}
@@ -137,7 +141,8 @@ func TestGoodbyeEndsTheSessionAtOnce(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		s := openSession(t, ctx, conn)
 		exchange(t, s, &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch})
-		if err := s.Send(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Goodbye: true}); err != nil {
+		err := s.Send(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Goodbye: true})
+		if err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -203,7 +208,8 @@ func TestHeartbeatsAreAnsweredWhileADecisionTakesAMinute(t *testing.T) {
 				ready.Done()
 				for i := int64(1); ctx.Err() == nil; i++ {
 					begin := time.Now()
-					resp := exchange(t, s, &controllerv1.SessionRequest{BrokerId: id, BrokerEpoch: epoch, MetadataOffset: epoch, Sequence: i})
+					resp := exchange(t, s,
+						&controllerv1.SessionRequest{BrokerId: id, BrokerEpoch: epoch, MetadataOffset: epoch, Sequence: i})
 					if took := time.Since(begin); took > time.Second || resp.GetIsFenced() {
 						t.Errorf("broker %d: %v after %s", id, resp, took)
 					}
@@ -242,7 +248,8 @@ func TestOneDecisionPendingForEachBroker(t *testing.T) {
 		time.Sleep(time.Second)
 		s := openSession(t, within(t, time.Minute), conn)
 		for i := range int64(10) { // each asks to be unfenced
-			if err := s.Send(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Sequence: i}); err != nil {
+			err := s.Send(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Sequence: i})
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -267,18 +274,22 @@ func TestCallerClusterAndLineageAreChecked(t *testing.T) {
 			pairs []string
 			want  controllerv1.ErrorCode
 		}{
-			"says nothing":  {nil, controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED},
-			"belongs":       {[]string{rpc.ClusterIDKey, own.ClusterID(), rpc.LineageKey, own.Lineage().ID.String()}, controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED},
+			"says nothing": {nil, controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED},
+			"belongs": {[]string{
+				rpc.ClusterIDKey, own.ClusterID(), rpc.LineageKey, own.Lineage().ID.String(),
+			}, controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED},
 			"other cluster": {[]string{rpc.ClusterIDKey, "other"}, controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID},
 			"other lineage": {[]string{rpc.LineageKey, "2/" + fsm.UUID{9}.String()}, controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND},
 		} {
 			ctx := metadata.AppendToOutgoingContext(within(t, time.Second), tc.pairs...)
 			var header metadata.MD
-			_, err := controllerv1.NewAdminServiceClient(conn).CreateTopics(ctx, &controllerv1.CreateTopicsRequest{}, grpc.Header(&header))
+			_, err := controllerv1.NewAdminServiceClient(conn).CreateTopics(ctx,
+				&controllerv1.CreateTopicsRequest{}, grpc.Header(&header))
 			if codeOf(err) != tc.want {
 				t.Errorf("%s: %v", name, err)
 			}
-			if _, err := controllerv1.NewSecurityServiceClient(conn).CreateAcls(ctx, &controllerv1.CreateAclsRequest{}); codeOf(err) != tc.want {
+			if _, err := controllerv1.NewSecurityServiceClient(conn).CreateAcls(ctx,
+				&controllerv1.CreateAclsRequest{}); codeOf(err) != tc.want {
 				t.Errorf("%s: CreateAcls: %v", name, err)
 			}
 			if got := header.Get(rpc.ClusterIDKey); len(got) != 1 || got[0] != own.ClusterID() {
@@ -293,7 +304,8 @@ func TestCallerClusterAndLineageAreChecked(t *testing.T) {
 
 func TestMalformedRequestIDIsRefused(t *testing.T) {
 	edge(t, rpctest.Options{}, func(t *testing.T, n *rpctest.Node, conn *grpc.ClientConn) {
-		_, err := controllerv1.NewAdminServiceClient(conn).CreateTopics(within(t, time.Second), &controllerv1.CreateTopicsRequest{
+		_, err := controllerv1.NewAdminServiceClient(conn).CreateTopics(within(t,
+			time.Second), &controllerv1.CreateTopicsRequest{
 			Context: &controllerv1.RequestContext{RequestId: []byte{1, 2, 3}},
 		})
 		if codeOf(err) != controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST {
@@ -304,7 +316,8 @@ func TestMalformedRequestIDIsRefused(t *testing.T) {
 
 func TestMessageSizeIsCapped(t *testing.T) {
 	edge(t, rpctest.Options{}, func(t *testing.T, n *rpctest.Node, conn *grpc.ClientConn) {
-		_, err := controllerv1.NewAdminServiceClient(conn).DeleteTopics(within(t, time.Minute), &controllerv1.DeleteTopicsRequest{
+		_, err := controllerv1.NewAdminServiceClient(conn).DeleteTopics(within(t,
+			time.Minute), &controllerv1.DeleteTopicsRequest{
 			Topics: []*controllerv1.DeletableTopic{{Name: string(make([]byte, rpc.MaxRequestBytes))}},
 		})
 		if status.Code(err).String() != "ResourceExhausted" {

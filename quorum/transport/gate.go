@@ -83,7 +83,8 @@ func (g *Gate) Check(p Preamble) Response {
 
 func (g *Gate) check(p Preamble, ours Handshake, serving bool) (Result, string) {
 	if p.ClusterID != ours.ClusterID {
-		return WrongCluster, fmt.Sprintf("the dialing node belongs to cluster %s, but node %s belongs to cluster %s", p.ClusterID, g.Self, ours.ClusterID)
+		return WrongCluster, fmt.Sprintf("the dialing node belongs to cluster %s, but node %s belongs to cluster %s",
+			p.ClusterID, g.Self, ours.ClusterID)
 	}
 	if fork, superseded := p.supersededBy(ours); superseded {
 		return LineageBehind, fmt.Sprintf("the quorum was restored: the dialing node's lineage %s was superseded at metadata offset %d by %s", p.Lineage, fork, ours.Lineage)
@@ -111,7 +112,8 @@ func checkLineage(theirs, ours Handshake) (Result, string) {
 	case theirs.Lineage == ours.Lineage:
 		return Accepted, ""
 	case theirs.Lineage.Number < ours.Lineage.Number:
-		return LineageBehind, fmt.Sprintf("the dialing node has missed a restore: it has lineage %s, the dialed node has %s", theirs.Lineage, ours.Lineage)
+		return LineageBehind, fmt.Sprintf("the dialing node has missed a restore: it has lineage %s, the dialed node has %s",
+			theirs.Lineage, ours.Lineage)
 	default:
 		return LineageForeign, fmt.Sprintf("the nodes come from different restores: the dialing node has lineage %s, the dialed node has %s", theirs.Lineage, ours.Lineage)
 	}

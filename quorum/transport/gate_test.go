@@ -28,8 +28,12 @@ func TestGateRejectsEveryMismatch(t *testing.T) {
 		says    []string
 	}{
 		{"a peer", other(func(*Preamble) {}), true, Accepted, nil},
-		{"another cluster", other(func(p *Preamble) { p.ClusterID = fsm.UUID{7}.String() }), true, WrongCluster, []string{fsm.UUID{7}.String(), ours.ClusterID}},
-		{"another target", other(func(p *Preamble) { p.To.Directory = fsm.UUID{66} }), true, WrongTarget, []string{fsm.UUID{66}.String(), one.String()}},
+		{"another cluster", other(func(p *Preamble) {
+			p.ClusterID = fsm.UUID{7}.String()
+		}), true, WrongCluster, []string{fsm.UUID{7}.String(), ours.ClusterID}},
+		{"another target", other(func(p *Preamble) {
+			p.To.Directory = fsm.UUID{66}
+		}), true, WrongTarget, []string{fsm.UUID{66}.String(), one.String()}},
 		{"an older lineage", other(func(p *Preamble) { p.Lineage.Number = 0 }), true, LineageBehind, []string{"0/", "1/"}},
 		{"a newer lineage", other(func(p *Preamble) { p.Lineage.Number = 2 }), true, LineageForeign, []string{"2/", "1/"}},
 		{"a twin lineage", other(func(p *Preamble) { p.Lineage.UUID = fsm.UUID{5} }), true, LineageForeign, nil},

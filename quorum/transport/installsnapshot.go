@@ -9,14 +9,18 @@ import (
 )
 
 // InstallSnapshot sends the snapshot and remembers what the peer acknowledged.
-func (n *Network) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (n *Network) InstallSnapshot(
+	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	if n.acked.hasInstalled(id, args.LastLogIndex) {
 		n.stuck()
 	}
 	counted := &snapshotReader{data: data, size: args.Size}
 	n.snapshots.Store(id, counted)
 	defer n.snapshots.CompareAndDelete(id, counted)
-	err := errors.Join(n.NetworkTransport.InstallSnapshot(id, target, args, resp, counted), checkTerm(resp.Term, args.Term))
+	err := errors.Join(n.NetworkTransport.InstallSnapshot(id, target, args, resp, counted),
+		checkTerm(resp.Term, args.Term))
 	if err == nil && resp.Success {
 		n.acked.recordSnapshot(id, args)
 	}
@@ -37,8 +41,8 @@ func (r *snapshotReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// SnapshotProgress returns the bytes sent and the size of the snapshot that a peer is receiving or loading. Both are 0 if
-// there is none.
+// SnapshotProgress returns the bytes sent and the size of the snapshot that a peer is receiving or loading. Both are 0
+// if there is none.
 func (n *Network) SnapshotProgress(id raft.ServerID) (sent, size int64) {
 	value, _ := n.snapshots.Load(id)
 	if r, ok := value.(*snapshotReader); ok {

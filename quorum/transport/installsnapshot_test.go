@@ -21,7 +21,8 @@ func TestSnapshotProgressCountsTheBytesSent(t *testing.T) {
 		sent, size = a.network.SnapshotProgress(id)
 		return 0, errDisk
 	}))
-	err := a.network.InstallSnapshot(id, b.self.ServerAddress(), &raft.InstallSnapshotRequest{LastLogIndex: 7, Size: 100}, &raft.InstallSnapshotResponse{}, data)
+	err := a.network.InstallSnapshot(id, b.self.ServerAddress(),
+		&raft.InstallSnapshotRequest{LastLogIndex: 7, Size: 100}, &raft.InstallSnapshotResponse{}, data)
 	if !errors.Is(err, errDisk) || sent != 41 || size != 100 {
 		t.Errorf("got %d of %d bytes and %v, want 41 of 100 and the disk error", sent, size, err)
 	}

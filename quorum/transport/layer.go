@@ -363,5 +363,6 @@ func (w *watchedConn) checkClosed(err error) {
 // closedByPeer reports whether err means that the peer closed the connection, as opposed to a timeout or a local Close.
 // A peer that dies in the middle of a TLS record causes io.ErrUnexpectedEOF.
 func closedByPeer(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }

@@ -215,7 +215,8 @@ func (m *Mux) routeKafka(conn net.Conn) {
 		(*handler)(conn)
 		return
 	}
-	m.limited.Warn("a Kafka client connected to the quorum port of a node that is not a member", "address", conn.RemoteAddr().String())
+	m.limited.Warn("a Kafka client connected to the quorum port of a node that is not a member",
+		"address", conn.RemoteAddr().String())
 }
 
 // Close closes the listener and every connection that was accepted, and waits for the sniffing goroutines.

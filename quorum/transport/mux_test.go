@@ -257,7 +257,8 @@ func TestPreVoteSurvivesTheWrapper(t *testing.T) {
 	if got := n.LocalAddr(); got != one.ServerAddress() {
 		t.Errorf("local address %s", got)
 	}
-	if _, err := n.AppendEntriesPipeline(two.ServerID(), two.ServerAddress()); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
+	if _, err := n.AppendEntriesPipeline(two.ServerID(),
+		two.ServerAddress()); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
 		t.Errorf("pipelining: %v", err)
 	}
 	if err := closer.Close(); err != nil {

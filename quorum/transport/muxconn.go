@@ -41,7 +41,8 @@ func (c *muxConn) restricted() bool { return !c.counted.Load() && c.mux.requires
 
 func (c *muxConn) reportUnverified(problem error) {
 	c.unverified.Store(true)
-	c.mux.limited.Warn("controller.tls=required would reject an incoming connection", "address", c.RemoteAddr().String(), "error", problem)
+	c.mux.limited.Warn("controller.tls=required would reject an incoming connection",
+		"address", c.RemoteAddr().String(), "error", problem)
 }
 
 // sniff reads the first bytes within handshakeTimeout. The next owner of the connection must clear the deadline.
@@ -66,7 +67,8 @@ func (c *muxConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.restricted() {
 		if c.received += n; c.received > restrictedBytesMax || c.received > handshakeBytesMax && c.secure.Load() == nil {
-			c.mux.limited.Warn("closed a connection that sent too much", "address", c.RemoteAddr().String(), "error", errRestricted)
+			c.mux.limited.Warn("closed a connection that sent too much",
+				"address", c.RemoteAddr().String(), "error", errRestricted)
 			return 0, errRestricted
 		}
 	}

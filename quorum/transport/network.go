@@ -63,7 +63,8 @@ func NewNetwork(layer *Layer, logger hclog.Logger) *Network {
 		Logger:          logger,
 	})
 	n := &Network{
-		NetworkTransport: inner, self: layer.gate.Self, acked: layer.gate.Acked, votes: newVotes(), leaders: leaderTracker{changes: make(chan struct{}, 1)}, stuck: func() {},
+		NetworkTransport: inner, self: layer.gate.Self, acked: layer.gate.Acked, votes: newVotes(),
+		leaders: leaderTracker{changes: make(chan struct{}, 1)}, stuck: func() {},
 		members: layer.gate.Members, logger: logger, inbound: make(chan raft.RPC), closed: make(chan struct{}),
 	}
 	inner.SetHeartbeatHandler(n.heartbeat)
@@ -148,8 +149,8 @@ func (n *Network) AppendEntries(id raft.ServerID, target raft.ServerAddress, arg
 	}
 }
 
-// withholdRemoval cuts the entries before an uncommitted configuration that removes their receiver. hashicorp/raft reads
-// the request again afterwards, so it counts only what was sent.
+// withholdRemoval cuts the entries before an uncommitted configuration that removes their receiver. hashicorp/raft
+// reads the request again afterwards, so it counts only what was sent.
 //
 // In hashicorp/raft a node stops campaigning as soon as its removal is in its log. Suppose that A removes D from four
 // voters, reaches only D, and fails. B and C still need three votes, but D rejects them for their shorter logs. Three

@@ -120,7 +120,8 @@ func TestVoteIsNotLostWithAnOldConnection(t *testing.T) {
 	a, b := endpoints(t)
 	ask := func(term uint64) error {
 		var resp raft.RequestVoteResponse
-		err := a.network.RequestVote(b.self.ServerID(), b.self.ServerAddress(), &raft.RequestVoteRequest{RPCHeader: header(a), Term: term}, &resp)
+		err := a.network.RequestVote(b.self.ServerID(), b.self.ServerAddress(),
+			&raft.RequestVoteRequest{RPCHeader: header(a), Term: term}, &resp)
 		if err == nil && !resp.Granted {
 			err = errors.New("not granted")
 		}
@@ -146,7 +147,8 @@ func TestLeaderAndItsDisconnectAreReported(t *testing.T) {
 	send := func(term uint64) {
 		t.Helper()
 		req := &raft.AppendEntriesRequest{RPCHeader: header(a), Term: term}
-		if err := a.network.AppendEntries(b.self.ServerID(), b.self.ServerAddress(), req, &raft.AppendEntriesResponse{}); err != nil {
+		err := a.network.AppendEntries(b.self.ServerID(), b.self.ServerAddress(), req, &raft.AppendEntriesResponse{})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -94,7 +94,10 @@ const (
 
 // String returns the name of the result for log lines.
 func (v Result) String() string {
-	names := [...]string{"accepted", "wrong cluster", "wrong target", "lineage behind", "lineage foreign", "lost entries", "unformatted", "not serving", "not a member", "unauthorized"}
+	names := [...]string{
+		"accepted", "wrong cluster", "wrong target", "lineage behind", "lineage foreign",
+		"lost entries", "unformatted", "not serving", "not a member", "unauthorized",
+	}
 	if int(v) < len(names) {
 		return names[v]
 	}

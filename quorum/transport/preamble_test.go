@@ -90,7 +90,8 @@ func TestPeerIDsRoundTripAndRefuse(t *testing.T) {
 	if got, err := ParsePeerID(one.String()); err != nil || got != one {
 		t.Errorf("%v, %v", got, err)
 	}
-	for _, bad := range []string{"", "101", "-1." + fsm.UUID{1}.String(), "x." + fsm.UUID{1}.String(), "101.short", "99999999999." + fsm.UUID{1}.String()} {
+	for _, bad := range []string{"", "101", "-1." + fsm.UUID{1}.String(), "x." +
+		fsm.UUID{1}.String(), "101.short", "99999999999." + fsm.UUID{1}.String()} {
 		if _, err := ParsePeerID(bad); !errors.Is(err, ErrPeerID) {
 			t.Errorf("%q: %v", bad, err)
 		}

@@ -21,7 +21,8 @@ func reborn(fork int64) Handshake {
 func TestAncestorsRoundTripUpToTheBound(t *testing.T) {
 	s := reborn(40)
 	for len(s.Ancestors) < ancestorsMax+3 {
-		s.Ancestors = append(s.Ancestors, fsm.Ancestor{UUID: fsm.UUID{byte(len(s.Ancestors))}, ForkOffset: int64(len(s.Ancestors))})
+		s.Ancestors = append(s.Ancestors,
+			fsm.Ancestor{UUID: fsm.UUID{byte(len(s.Ancestors))}, ForkOffset: int64(len(s.Ancestors))})
 	}
 	p := Preamble{Handshake: s, From: one, To: two}
 	got, err := ReadPreamble(bytes.NewReader(p.Encode()))
@@ -77,7 +78,8 @@ func TestOnlyAnAnswerSupersedes(t *testing.T) {
 	m.HandleRaft(old.Admit)
 	answer, err := exchange(t, m, Preamble{Handshake: reborn(40), From: two, To: one})
 	if err != nil || answer.Result != LineageForeign || hints.Load() != 1 || len(found) != 0 {
-		t.Fatalf("%+v, %v: %d hints, %d successors found; want one hint and no successor", answer, err, hints.Load(), len(found))
+		t.Fatalf("%+v, %v: %d hints, %d successors found; want one hint and no successor",
+			answer, err, hints.Load(), len(found))
 	}
 
 	next := serveMux(t)

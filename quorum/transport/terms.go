@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// termJumpMax is how far the term of a message may be above this node's term. Terms grow by one with each election, and a
-// node that is cut off does not raise its own (pre-vote). Without the bound one damaged or forged message could bring the
-// quorum to the highest possible term, after which no election can succeed.
+// termJumpMax is how far the term of a message may be above this node's term. Terms grow by one with each election, and
+// a node that is cut off does not raise its own (pre-vote). Without the bound one damaged or forged message could bring
+// the quorum to the highest possible term, after which no election can succeed.
 const termJumpMax = 1 << 32
 
 // errTermJump is returned for a message whose term cannot be the result of elections.

@@ -14,14 +14,16 @@ func TestImpossibleTermsAreRefused(t *testing.T) {
 	id, address, head := b.self.ServerID(), b.self.ServerAddress(), header(a)
 	for name, send := range map[string]func(term uint64) error{
 		"heartbeat": func(term uint64) error {
-			return a.network.AppendEntries(id, address, &raft.AppendEntriesRequest{RPCHeader: head, Term: term}, &raft.AppendEntriesResponse{})
+			return a.network.AppendEntries(id, address,
+				&raft.AppendEntriesRequest{RPCHeader: head, Term: term}, &raft.AppendEntriesResponse{})
 		},
 		"entries": func(term uint64) error {
 			request := &raft.AppendEntriesRequest{RPCHeader: head, Term: term, PrevLogEntry: 3, PrevLogTerm: 1}
 			return a.network.AppendEntries(id, address, request, &raft.AppendEntriesResponse{})
 		},
 		"vote": func(term uint64) error {
-			return a.network.RequestVote(id, address, &raft.RequestVoteRequest{RPCHeader: head, Term: term}, &raft.RequestVoteResponse{})
+			return a.network.RequestVote(id, address,
+				&raft.RequestVoteRequest{RPCHeader: head, Term: term}, &raft.RequestVoteResponse{})
 		},
 	} {
 		if err := send(7 + termJumpMax); err != nil {
@@ -48,7 +50,8 @@ func TestImpossibleTermsInAnswersAreErrors(t *testing.T) {
 		rpc.Respond(&raft.AppendEntriesResponse{Term: math.MaxUint64}, nil)
 	}()
 	request := &raft.AppendEntriesRequest{RPCHeader: header(a), Term: 7}
-	if err := a.network.AppendEntries(b.self.ServerID(), b.self.ServerAddress(), request, &raft.AppendEntriesResponse{}); err == nil {
+	err := a.network.AppendEntries(b.self.ServerID(), b.self.ServerAddress(), request, &raft.AppendEntriesResponse{})
+	if err == nil {
 		t.Error("the answer was taken")
 	}
 }

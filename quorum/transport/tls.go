@@ -91,8 +91,8 @@ func (m *Mux) routeTLS(conn *muxConn) {
 	}
 }
 
-// routeWithoutALPN accepts Kafka's clients, which send no ALPN name. A browser cannot imitate one: a Kafka request begins
-// with a zero byte, and an HTTP request with the name of its method.
+// routeWithoutALPN accepts Kafka's clients, which send no ALPN name. A browser cannot imitate one: a Kafka request
+// begins with a zero byte, and an HTTP request with the name of its method.
 func (m *Mux) routeWithoutALPN(secure net.Conn) {
 	var head [sniffBytes]byte
 	err := secure.SetReadDeadline(time.Now().Add(handshakeTimeout))
@@ -103,7 +103,8 @@ func (m *Mux) routeWithoutALPN(secure net.Conn) {
 		m.routeKafka(&replayConn{Conn: secure, reader: io.MultiReader(bytes.NewReader(head[:]), secure)})
 		return
 	}
-	m.limited.Warn("a TLS client without ALPN connected to the quorum port; health and metrics are on the admin port", "address", secure.RemoteAddr().String())
+	m.limited.Warn("a TLS client without ALPN connected to the quorum port; health and metrics are on the admin port",
+		"address", secure.RemoteAddr().String())
 	_ = secure.SetWriteDeadline(time.Now().Add(handshakeTimeout)) // if this fails, the connection is closed already
 	m.reject(secure, kindHTTP)
 }
@@ -129,7 +130,8 @@ const goAwayInsecure = "\x00\x00\x14\x07\x00\x00\x00\x00\x00" + "\x00\x00\x00\x0
 // refusePlaintext sends "TLS required" as a Raft or gRPC error. The deadline that sniff has set still applies.
 func (m *Mux) refusePlaintext(conn *muxConn, k kind) {
 	defer conn.Close()
-	m.limited.Warn("refused a plaintext connection, because controller.tls=required", "address", conn.RemoteAddr().String())
+	m.limited.Warn("refused a plaintext connection, because controller.tls=required",
+		"address", conn.RemoteAddr().String())
 	if k == kindKafka {
 		return // a response needs the request's API and version
 	}

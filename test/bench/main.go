@@ -22,14 +22,16 @@ import (
 )
 
 var (
-	data   = pflag.String("data", cmp.Or(os.Getenv("SKIFF_DATA"), "skiff-data"), "`DIRECTORY` of the local cluster (env SKIFF_DATA)")
+	data = pflag.String("data", cmp.Or(os.Getenv("SKIFF_DATA"), "skiff-data"),
+		"`DIRECTORY` of the local cluster (env SKIFF_DATA)")
 	runs   = pflag.IntP("runs", "n", 20, "number of runs")
 	pause  = pflag.Bool("pause", false, "pause the process (SIGSTOP) instead of killing it (SIGKILL)")
 	warmup = pflag.Duration("settle", 30*time.Second, "idle: how long to wait before measuring")
 	span   = pflag.Duration("span", time.Minute, "idle: how long to measure")
 )
 
-var errUsage = errors.New("want one of failover, broker-loss and idle, with a positive -n and --span; --help lists the flags")
+var errUsage = errors.New(
+	"want one of failover, broker-loss and idle, with a positive -n and --span; --help lists the flags")
 
 func main() {
 	pflag.Parse()
@@ -49,9 +51,13 @@ func run(ctx context.Context) error {
 	}
 	switch pflag.Arg(0) {
 	case "failover":
-		return repeat("active controller lost to next commit", func(_ int, s syscall.Signal) (time.Duration, error) { return cluster.Failover(ctx, s) })
+		return repeat("active controller lost to next commit", func(_ int, s syscall.Signal) (time.Duration, error) {
+			return cluster.Failover(ctx, s)
+		})
 	case "broker-loss":
-		return repeat("broker lost to live leaders everywhere", func(n int, s syscall.Signal) (time.Duration, error) { return cluster.BrokerLoss(ctx, n, s) })
+		return repeat("broker lost to live leaders everywhere", func(n int, s syscall.Signal) (time.Duration, error) {
+			return cluster.BrokerLoss(ctx, n, s)
+		})
 	case "idle":
 		return idle(ctx, cluster)
 	}
@@ -68,7 +74,8 @@ func repeat(what string, once func(n int, s syscall.Signal) (time.Duration, erro
 	for n := range *runs {
 		took, err := once(n, signal)
 		if err != nil {
-			return errors.Join(results.Print(os.Stdout, what), fmt.Errorf("run %d of %d: %w; check `skiff node list` and the logs in %s", n+1, *runs, err, *data))
+			return errors.Join(results.Print(os.Stdout, what),
+				fmt.Errorf("run %d of %d: %w; check `skiff node list` and the logs in %s", n+1, *runs, err, *data))
 		}
 		results = append(results, took)
 	}

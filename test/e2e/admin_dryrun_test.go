@@ -37,8 +37,10 @@ func dryRunMatches(t *testing.T, a *administration) {
 		awaitVisible(t, a.Cluster, name)
 		after := a.AwaitAgreement(patience)
 		const answer = 1 // a dry run omits the record that stores the response
-		if before.MetadataOffset != view.MetadataOffset || after.MetadataOffset != view.MetadataOffset+int64(len(view.Records))+answer {
-			return fmt.Errorf("dry run at offset %d, created between offsets %d and %d", view.MetadataOffset, before.MetadataOffset, after.MetadataOffset)
+		if before.MetadataOffset != view.MetadataOffset ||
+			after.MetadataOffset != view.MetadataOffset+int64(len(view.Records))+answer {
+			return fmt.Errorf("dry run at offset %d, created between offsets %d and %d",
+				view.MetadataOffset, before.MetadataOffset, after.MetadataOffset)
 		}
 		detail, err := topicDetail(ctx, admin, name)
 		if err != nil {
@@ -52,7 +54,8 @@ func dryRunMatches(t *testing.T, a *administration) {
 		return nil
 	})
 	out, err := a.Skiff("topic", "delete", "previewed-1", "--dry-run")
-	if err != nil || !strings.Contains(out, "cannot be undone") || !strings.Contains(out, "topic previewed-1 and its 5 partitions are deleted") {
+	if err != nil || !strings.Contains(out, "cannot be undone") ||
+		!strings.Contains(out, "topic previewed-1 and its 5 partitions are deleted") {
 		t.Errorf("%v\n%s", err, out)
 	}
 	if _, err := topicDetail(ctx, admin, "previewed-1"); err != nil {
@@ -62,7 +65,8 @@ func dryRunMatches(t *testing.T, a *administration) {
 
 func dryRunCreate(t *testing.T, a *administration, name string) (view dryRun) {
 	t.Helper()
-	out, err := a.Skiff("topic", "create", name, "--partitions", "5", "--replication-factor", "3", "--dry-run", "-o", "json")
+	out, err := a.Skiff("topic", "create", name, "--partitions",
+		"5", "--replication-factor", "3", "--dry-run", "-o", "json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,9 +110,12 @@ func planIsApplied(t *testing.T, a *administration) {
 		return nil
 	})
 	for _, args := range [][]string{
-		{"reassign", "list"}, {"elect", "--preferred"}, {"feature", "list"}, {"config", "get", "topic", "planned"}, {"config", "get", "cluster"},
-		{"config", "set", "topic", "planned", "retention.ms=1000", "--dry-run"}, {"config", "set", "topic", "planned", "retention.ms=1000"},
-		{"config", "unset", "topic", "planned", "retention.ms"}, {"topic", "alter", "planned", "--partitions", "9", "--dry-run"},
+		{"reassign", "list"}, {"elect", "--preferred"}, {"feature", "list"},
+		{"config", "get", "topic", "planned"}, {"config", "get", "cluster"},
+		{"config", "set", "topic", "planned", "retention.ms=1000", "--dry-run"},
+		{"config", "set", "topic", "planned", "retention.ms=1000"},
+		{"config", "unset", "topic", "planned", "retention.ms"},
+		{"topic", "alter", "planned", "--partitions", "9", "--dry-run"},
 		{"topic", "alter", "planned", "--partitions", "9", "--config", "segment.bytes=2000000"},
 		{"feature", "upgrade", "eligible.leader.replicas.version=1", "--dry-run"},
 	} {

@@ -21,7 +21,9 @@ import (
 
 // Admin requests from kadm, sarama, kcat and skiff take effect on running brokers.
 func TestAdministratorsToolsDoTheirWork(t *testing.T) {
-	a := &administration{Cluster: harness.Start(t, harness.Options{Brokers: 4, Set: []string{tokenKey, "auto.leader.rebalance.enable=false"}})}
+	a := &administration{
+		Cluster: harness.Start(t, harness.Options{Brokers: 4, Set: []string{tokenKey, "auto.leader.rebalance.enable=false"}}),
+	}
 	for _, test := range []struct {
 		name string
 		run  func(*testing.T, *administration)
@@ -67,7 +69,8 @@ func (a *administration) admin(t *testing.T) *kadm.Client {
 // produce sends one record of size bytes with acks=all.
 func (a *administration) produce(ctx context.Context, t *testing.T, topic string, size int) error {
 	t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(a.BootstrapServers()...), kgo.RecordRetries(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	client, err := kgo.NewClient(kgo.SeedBrokers(a.BootstrapServers()...),
+		kgo.RecordRetries(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +103,9 @@ func configsTakeEffect(t *testing.T, a *administration) {
 		return nil
 	})
 	// The old form of the request replaces everything.
-	if answers, err = admin.AlterTopicConfigsState(ctx, []kadm.AlterConfig{{Name: "min.insync.replicas", Value: kmsg.StringPtr("2")}}, "configured"); err != nil || answers[0].Err != nil {
+	answers, err = admin.AlterTopicConfigsState(ctx,
+		[]kadm.AlterConfig{{Name: "min.insync.replicas", Value: kmsg.StringPtr("2")}}, "configured")
+	if err != nil || answers[0].Err != nil {
 		t.Fatalf("%+v, %v", answers, err)
 	}
 	a.eventually(t, "the record fits again", func() error { return a.produce(ctx, t, "configured", 2_000) })
@@ -119,7 +124,8 @@ func configsTakeEffect(t *testing.T, a *administration) {
 		t.Errorf("set on the topic: %v", set)
 	}
 	for key, value := range map[string]string{"retention.ms": "soon", "flush.ms": "-5", "cleanup.policy": "shred"} {
-		answers, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: key, Value: &value}}, "configured")
+		answers, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: key, Value: &value}},
+			"configured")
 		if err != nil || !errors.Is(answers[0].Err, kerr.InvalidConfig) {
 			t.Errorf("%s=%s: %+v, %v", key, value, answers, err)
 		}
@@ -177,7 +183,8 @@ func partitionsAreAdded(t *testing.T, a *administration) {
 	if err != nil || answers["grown"].Err != nil || !errors.Is(answers["nope"].Err, kerr.UnknownTopicOrPartition) {
 		t.Fatalf("%+v, %v", answers, err)
 	}
-	if answers, err = admin.UpdatePartitions(ctx, 2, "grown"); err != nil || !errors.Is(answers["grown"].Err, kerr.InvalidPartitions) {
+	answers, err = admin.UpdatePartitions(ctx, 2, "grown")
+	if err != nil || !errors.Is(answers["grown"].Err, kerr.InvalidPartitions) {
 		t.Fatalf("fewer: %+v, %v", answers, err)
 	}
 	a.AwaitAgreement(patience) // clients may ask any broker
@@ -314,13 +321,16 @@ func restIsDescribed(t *testing.T, a *administration) {
 	}
 	defer client.Close()
 	quorum := kmsg.NewPtrDescribeQuorumRequest()
-	quorum.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	quorum.Topics = []kmsg.DescribeQuorumRequestTopic{
+		{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}},
+	}
 	q, err := quorum.RequestWith(ctx, client)
 	if err != nil || q.Topics[0].Partitions[0].LeaderID < 101 || len(q.Topics[0].Partitions[0].CurrentVoters) != 3 {
 		t.Errorf("quorum %+v, %v", q, err)
 	}
 	for _, o := range q.Topics[0].Partitions[0].Observers {
-		if o.LogEndOffset < 1 || o.LastCaughtUpTimestamp < 1 || o.LastFetchTimestamp < o.LastCaughtUpTimestamp || o.ReplicaDirectoryID == [16]byte{} {
+		if o.LogEndOffset < 1 || o.LastCaughtUpTimestamp < 1 ||
+			o.LastFetchTimestamp < o.LastCaughtUpTimestamp || o.ReplicaDirectoryID == [16]byte{} {
 			t.Errorf("observer %+v", o)
 		}
 	}
@@ -349,12 +359,15 @@ func quotasAreDescribed(ctx context.Context, t *testing.T, a *administration, ad
 	t.Helper()
 	alice := "alice"
 	entity := kadm.ClientQuotaEntity{{Type: "user", Name: &alice}}
-	quotas, err := admin.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: entity, Ops: []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 1024}}}})
+	quotas, err := admin.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{
+		{Entity: entity, Ops: []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 1024}}},
+	})
 	if err != nil || quotas[0].Err != nil {
 		t.Fatalf("quotas %+v, %v", quotas, err)
 	}
 	a.eventually(t, "any broker knows the quota", func() error {
-		found, err := admin.DescribeClientQuotas(ctx, true, []kadm.DescribeClientQuotaComponent{{Type: "user", MatchName: &alice}})
+		found, err := admin.DescribeClientQuotas(ctx, true,
+			[]kadm.DescribeClientQuotaComponent{{Type: "user", MatchName: &alice}})
 		if err != nil || len(found) != 1 || found[0].Values[0].Value != 1024 {
 			return fmt.Errorf("quotas %+v, %w", found, err)
 		}

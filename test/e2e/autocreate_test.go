@@ -15,7 +15,8 @@ import (
 func TestTopicDefaultsOfABrokerProcessApplyToAutomaticTopics(t *testing.T) {
 	t.Parallel()
 	cluster, address := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1}), harness.FreeAddress(t)
-	args := append(brokerArgs(cluster, "2", t.TempDir()), "--set", "listeners=PLAINTEXT://"+address, "--set", "num.partitions=4", "--set", "default.replication.factor=2")
+	args := append(brokerArgs(cluster, "2", t.TempDir()), "--set", "listeners=PLAINTEXT://"+address,
+		"--set", "num.partitions=4", "--set", "default.replication.factor=2")
 	harness.StartProcess(t, exec.Command(harness.Binary(t), append([]string{"brokerd"}, args...)...), "")
 	client, err := kgo.NewClient(kgo.SeedBrokers(address))
 	if err != nil {

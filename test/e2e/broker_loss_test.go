@@ -31,9 +31,10 @@ func TestAKilledBrokerLosesItsLeaderships(t *testing.T) {
 			if id == victim.ID {
 				continue
 			}
-			harness.Eventually(t, lossMax, fmt.Sprintf("broker %d has new leaders for the partitions that %s led", id, victim.Name), func() error {
-				return notLedBy(t, view, topic, victim.ID)
-			})
+			harness.Eventually(t, lossMax,
+				fmt.Sprintf("broker %d has new leaders for the partitions that %s led", id, victim.Name), func() error {
+					return notLedBy(t, view, topic, victim.ID)
+				})
 		}
 		t.Logf("%s led %d of %d partitions; every other broker knew their next leaders %s after the kill",
 			victim.Name, led, partitions, time.Since(killed).Round(time.Millisecond))

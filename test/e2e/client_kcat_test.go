@@ -47,11 +47,13 @@ func produceKcat(ctx context.Context, t *testing.T, seeds []string, topic, compr
 		m := messageAt(n)
 		fmt.Fprintf(&lines, "%s:%s\n", m.key, m.value)
 	}
-	runKcat(ctx, t, lines.String(), "-P", "-b", strings.Join(seeds, ","), "-t", topic, "-K:", "-z", compression, "-X", "acks=all")
+	runKcat(ctx, t, lines.String(), "-P", "-b", strings.Join(seeds, ","),
+		"-t", topic, "-K:", "-z", compression, "-X", "acks=all")
 }
 
 func consumeKcat(ctx context.Context, t *testing.T, seeds []string, topic string, _ int) []found {
-	out := runKcat(ctx, t, "", "-C", "-b", strings.Join(seeds, ","), "-t", topic, "-o", "beginning", "-e", "-q", "-f", `%p %o %k %s\n`)
+	out := runKcat(ctx, t, "", "-C", "-b", strings.Join(seeds, ","),
+		"-t", topic, "-o", "beginning", "-e", "-q", "-f", `%p %o %k %s\n`)
 	var all []found
 	for line := range strings.Lines(out) {
 		var f found

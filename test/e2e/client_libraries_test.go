@@ -37,7 +37,8 @@ func produceFranz(ctx context.Context, t *testing.T, seeds []string, topic, comp
 }
 
 func consumeFranz(ctx context.Context, t *testing.T, seeds []string, topic string, want int) []found {
-	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...),
+		kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +97,9 @@ func readKafkaGo(ctx context.Context, t *testing.T, seeds []string, topic string
 	if err := errors.Join(err, conn.Close()); err != nil {
 		t.Fatal(err)
 	}
-	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: seeds, Topic: topic, Partition: partition, MaxBytes: 1 << 20, MaxWait: 200 * time.Millisecond})
+	reader := kafka.NewReader(kafka.ReaderConfig{
+		Brokers: seeds, Topic: topic, Partition: partition, MaxBytes: 1 << 20, MaxWait: 200 * time.Millisecond,
+	})
 	defer func() {
 		if err := reader.Close(); err != nil && !errors.Is(err, io.EOF) {
 			t.Errorf("close reader: %v", err)

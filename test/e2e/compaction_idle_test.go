@@ -23,7 +23,8 @@ func TestAnOldValueLeavesAnIdlePartition(t *testing.T) {
 	if _, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, configs, "users"); err != nil {
 		t.Fatal(err)
 	}
-	if err := client.ProduceSync(t.Context(), kgo.KeyStringRecord("k", "value-1"), kgo.KeyStringRecord("k", "value-2")).FirstErr(); err != nil {
+	if err := client.ProduceSync(t.Context(), kgo.KeyStringRecord("k", "value-1"),
+		kgo.KeyStringRecord("k", "value-2")).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
 	harness.Eventually(t, patience, "the old value is gone", func() error {

@@ -36,7 +36,8 @@ func newCodecTopic(t *testing.T, c *harness.Cluster, name string, configs map[st
 }
 
 func (c codecTopic) client(opts ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.cluster.BootstrapServers()...), kgo.DefaultProduceTopic(c.name),
+	client, err := kgo.NewClient(append(opts,
+		kgo.SeedBrokers(c.cluster.BootstrapServers()...), kgo.DefaultProduceTopic(c.name),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.RequestTimeoutOverhead(patience))...)
 	if err != nil {
 		c.t.Fatal(err)
@@ -54,7 +55,9 @@ func (c codecTopic) send(client *kgo.Client, codec recordbatch.Codec, body []byt
 	}).AppendTo(nil)
 	recordbatch.Seal(batch)
 	req := kmsg.NewPtrProduceRequest()
-	req.Topics = []kmsg.ProduceRequestTopic{{Topic: c.name, TopicID: c.id, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}
+	req.Topics = []kmsg.ProduceRequestTopic{
+		{Topic: c.name, TopicID: c.id, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}},
+	}
 	resp, err := req.RequestWith(c.t.Context(), client.Broker(1))
 	if err != nil {
 		return err
@@ -62,7 +65,8 @@ func (c codecTopic) send(client *kgo.Client, codec recordbatch.Codec, body []byt
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// writeAndRead produces n similar JSON lines, and checks that they are the topic's first records and have the given codec.
+// writeAndRead produces n similar JSON lines, and checks that they are the topic's first records and have the given
+// codec.
 func (c codecTopic) writeAndRead(n int, stored recordbatch.Codec, opts ...kgo.Opt) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
@@ -74,17 +78,21 @@ func (c codecTopic) writeAndRead(n int, stored recordbatch.Codec, opts ...kgo.Op
 	producer := c.client(opts...)
 	var err error
 	if producer.OptValues(kgo.TransactionalID)[1].(bool) {
-		err = errors.Join(producer.BeginTransaction(), producer.ProduceSync(ctx, records...).FirstErr(), producer.EndTransaction(ctx, kgo.TryCommit))
+		err = errors.Join(producer.BeginTransaction(),
+			producer.ProduceSync(ctx, records...).FirstErr(), producer.EndTransaction(ctx, kgo.TryCommit))
 	} else {
 		err = producer.ProduceSync(ctx, records...).FirstErr()
 	}
-	consumer := c.client(kgo.ConsumeTopics(c.name), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(50*time.Millisecond))
+	consumer := c.client(kgo.ConsumeTopics(c.name),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(50*time.Millisecond))
 	for next := 0; next < n && err == nil; {
 		fetches := consumer.PollFetches(ctx)
 		err = fetches.Err()
 		for _, r := range fetches.Records() {
-			if codec := recordbatch.Codec(r.Attrs.CompressionType()); r.Offset != int64(next) || codec != stored || !bytes.Equal(r.Value, records[next].Value) {
-				c.t.Fatalf("%s: got %q at offset %d with %s, want record %d with %s", c.name, r.Value, r.Offset, codec, next, stored)
+			codec := recordbatch.Codec(r.Attrs.CompressionType())
+			if r.Offset != int64(next) || codec != stored || !bytes.Equal(r.Value, records[next].Value) {
+				c.t.Fatalf("%s: got %q at offset %d with %s, want record %d with %s",
+					c.name, r.Value, r.Offset, codec, next, stored)
 			}
 			next++
 		}
@@ -113,7 +121,9 @@ func TestABatchThatConsumersCannotReadIsRefused(t *testing.T) {
 		bodies := map[string][]byte{"offset delta 60": skipping}
 		if with := franzCodecs[codec.String()]; codec != recordbatch.CodecNone {
 			whole := compressed(t, with, good)
-			bodies = map[string][]byte{"offset delta 60": compressed(t, with, skipping), "cut": whole[:len(whole)/2], "twice": compressed(t, with, whole)}
+			bodies = map[string][]byte{
+				"offset delta 60": compressed(t, with, skipping), "cut": whole[:len(whole)/2], "twice": compressed(t, with, whole),
+			}
 		}
 		for name, body := range bodies {
 			if err := topic.send(client, codec, body); !errors.Is(err, kerr.InvalidRecord) {
@@ -143,7 +153,8 @@ func TestBatchesAreStoredWithTheCodecOfTheTopic(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		for name, n := range map[string]int{"retained": 60_000, "default": 1000, "gzip": 1000, "snappy": 1000} {
-			if got := runKcat(ctx, t, "", "-C", "-b", c.BootstrapServers()[0], "-t", name, "-e", "-f", ".", "-X", "fetch.wait.max.ms=10"); len(got) != n {
+			if got := runKcat(ctx, t, "", "-C", "-b", c.BootstrapServers()[0],
+				"-t", name, "-e", "-f", ".", "-X", "fetch.wait.max.ms=10"); len(got) != n {
 				t.Errorf("%s: kcat read %d records, want %d", name, len(got), n)
 			}
 		}

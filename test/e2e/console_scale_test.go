@@ -29,7 +29,8 @@ import (
 )
 
 // The default covers one measurement of sizes, which a page of this cluster repeats every 32 s.
-var consoleSpan = flag.Duration("console-span", 35*time.Second, "how long the benchmark of the console measures the CPU for each page")
+var consoleSpan = flag.Duration("console-span", 35*time.Second,
+	"how long the benchmark of the console measures the CPU for each page")
 
 // The size of the benchmark, and the goals of the console.
 const (
@@ -57,7 +58,9 @@ func TestConsoleOfALargeClusterIsQuickAndCheap(t *testing.T) {
 		for _, path := range []string{"/", "/changes", "/brokers/1", "/topics", "/topics/topic7", "/topics/topic7/7"} {
 			measureSteps(t, "a step back on "+path, func(i int) string { return fmt.Sprintf("%s%s?at=%d", site, path, newest-2-2*int64(i)) })
 			random := rand.New(rand.NewPCG(1, 1))
-			measureSteps(t, "a jump on "+path, func(int) string { return fmt.Sprintf("%s%s?at=%d", site, path, 20_000+random.Int64N(newest-20_000)) })
+			measureSteps(t, "a jump on "+path, func(int) string {
+				return fmt.Sprintf("%s%s?at=%d", site, path, 20_000+random.Int64N(newest-20_000))
+			})
 		}
 	})
 	t.Run("cost", func(t *testing.T) { measureOpenPages(t, c, site, alone) })
@@ -73,7 +76,8 @@ func TestConsoleOfALargeClusterIsQuickAndCheap(t *testing.T) {
 // startLoadedConsole starts a console, and waits until it has the whole history.
 func startLoadedConsole(t *testing.T, c *harness.Cluster) (*harness.Process, string) {
 	began := time.Now()
-	process := harness.StartProcess(t, exec.Command(harness.Binary(t), "console", "--listen", "127.0.0.1:0", "--controllers", strings.Join(c.Controllers(), ",")),
+	process := harness.StartProcess(t, exec.Command(harness.Binary(t), "console", "--listen",
+		"127.0.0.1:0", "--controllers", strings.Join(c.Controllers(), ",")),
 		filepath.Join(t.TempDir(), "console.log"))
 	site := regexp.MustCompile(`http://\S+`).FindString(process.AwaitLine(t, "http://"))
 	harness.Eventually(t, time.Minute, "the whole history", func() error {
@@ -87,8 +91,8 @@ func startLoadedConsole(t *testing.T, c *harness.Cluster) (*harness.Process, str
 	return process, site
 }
 
-// measureOpenPages divides the cost of several consoles by their number. The idle cluster alone varies by about 1 % of a
-// core, which would hide the cost of one.
+// measureOpenPages divides the cost of several consoles by their number. The idle cluster alone varies by about 1 % of
+// a core, which would hide the cost of one.
 func measureOpenPages(t *testing.T, c *harness.Cluster, first string, alone float64) {
 	const consoles = 8
 	sites := []string{first}
@@ -111,12 +115,14 @@ func openLargeRecords(t *testing.T, c *harness.Cluster, site string) {
 	if _, err := c.Skiff("topic", "create", "large", "--config", "max.message.bytes=11000000"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.SkiffWithInput(strings.Repeat(strings.Repeat("x", 10_000_000)+"\n", 3), "topic", "produce", "large"); err != nil {
+	if _, err := c.SkiffWithInput(strings.Repeat(strings.Repeat("x", 10_000_000)+"\n", 3),
+		"topic", "produce", "large"); err != nil {
 		t.Fatal(err)
 	}
 	for offset := range 3 {
 		for _, path := range []string{"", fmt.Sprint("/0/", offset), fmt.Sprint("/0/", offset, "/value")} {
-			if page, err := getPage(t.Context(), site+"/topics/large/records"+path); err != nil || !strings.Contains(page, "xxxxxxxx") {
+			page, err := getPage(t.Context(), site+"/topics/large/records"+path)
+			if err != nil || !strings.Contains(page, "xxxxxxxx") {
 				t.Errorf("records%s lacks the record: %v", path, err)
 			}
 		}
@@ -140,12 +146,14 @@ func measureOutage(t *testing.T, c *harness.Cluster, site string) {
 			t.Fatalf("the events have ended without an outage: %v", lines.Err())
 		}
 	}
-	if t.Logf("the console has reported a frozen quorum after %.1f s", time.Since(began).Seconds()); time.Since(began) > outageMax {
+	if t.Logf("the console has reported a frozen quorum after %.1f s",
+		time.Since(began).Seconds()); time.Since(began) > outageMax {
 		t.Errorf("want at most %s", outageMax)
 	}
 }
 
-// writeLongHistory creates the topics, and makes each change with its own request. It returns the newest metadata offset.
+// writeLongHistory creates the topics, and makes each change with its own request.
+// It returns the newest metadata offset.
 func writeLongHistory(t *testing.T, c *harness.Cluster) int64 {
 	quorum, err := quorumclient.New(quorumclient.Config{Controllers: c.Controllers()})
 	if err != nil {
@@ -156,9 +164,11 @@ func writeLongHistory(t *testing.T, c *harness.Cluster) int64 {
 	for i := range consoleTopics {
 		topic := &controllerv1.CreatableTopic{Name: fmt.Sprint("topic", i), NumPartitions: -1, ReplicationFactor: -1}
 		for n := range int32(consolePartitions) {
-			topic.Assignments = append(topic.Assignments, &controllerv1.ReplicaAssignment{PartitionId: n, BrokerIds: replicasOf(n, 0)})
+			topic.Assignments = append(topic.Assignments,
+				&controllerv1.ReplicaAssignment{PartitionId: n, BrokerIds: replicasOf(n, 0)})
 		}
-		resp, err := quorum.CreateTopics(t.Context(), &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}})
+		resp, err := quorum.CreateTopics(t.Context(),
+			&controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}})
 		if err != nil || resp.GetTopics()[0].GetError().GetCode() != 0 {
 			t.Fatal(resp, err)
 		}

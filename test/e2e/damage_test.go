@@ -58,7 +58,8 @@ func (d *damageTest) must(err error) {
 }
 
 func (d *damageTest) client(opts ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(d.BootstrapServers()...), kgo.MetadataMinAge(100*time.Millisecond),
+	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(d.BootstrapServers()...),
+		kgo.MetadataMinAge(100*time.Millisecond),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0), kgo.DefaultProduceTopic("t"))...)
 	d.must(err)
 	d.t.Cleanup(client.Close)
@@ -105,7 +106,8 @@ func (d *damageTest) awaitInSync() {
 func (d *damageTest) check() {
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)
 	defer cancel()
-	consumer := d.client(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond))
+	consumer := d.client(kgo.ConsumeTopics("t"),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond))
 	var got []string
 	for len(got) < len(d.values) && ctx.Err() == nil {
 		consumer.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
@@ -206,7 +208,8 @@ func TestALogThatHasLostWholeBatchesIsNotElected(t *testing.T) {
 	d.must(err)
 	d.write()
 	d.crashAround(func() {
-		d.must(errors.Join(os.Truncate(segment, before.Size()), os.RemoveAll(filepath.Join(d.Node("b1").Data, "high-watermarks"))))
+		d.must(errors.Join(os.Truncate(segment, before.Size()),
+			os.RemoveAll(filepath.Join(d.Node("b1").Data, "high-watermarks"))))
 	})
 	d.check()
 	d.awaitEqual(1, 2, 3)

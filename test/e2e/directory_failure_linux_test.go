@@ -120,7 +120,10 @@ func TestAFailedDiskCostsABrokerOnlyWhatIsOnIt(t *testing.T) {
 		}
 		return failure
 	})
-	producer, err := records.NewProducer(records.ProducerOptions{Seeds: cluster.BootstrapServers(), Topic: topic, InFlight: 64, PerSecond: 2000, ValueBytes: 4096, Client: []kgo.Opt{kgo.MetadataMinAge(quickly)}})
+	producer, err := records.NewProducer(records.ProducerOptions{
+		Seeds: cluster.BootstrapServers(), Topic: topic, InFlight: 64, PerSecond: 2000,
+		ValueBytes: 4096, Client: []kgo.Opt{kgo.MetadataMinAge(quickly)},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,8 +147,10 @@ func TestAFailedDiskCostsABrokerOnlyWhatIsOnIt(t *testing.T) {
 	}
 	for id, now := range partitionsOf(t, view, topic) {
 		was := before[id]
-		if moved := was.Leader == diskID && slices.Contains(lost, id); (now.Leader != was.Leader) != moved || slices.Contains(kept, id) && len(now.ISR) != 3 {
-			t.Errorf("partition %d, on the disk %t: leader %d, was %d, ISR %v", id, slices.Contains(lost, id), now.Leader, was.Leader, now.ISR)
+		moved := was.Leader == diskID && slices.Contains(lost, id)
+		if (now.Leader != was.Leader) != moved || slices.Contains(kept, id) && len(now.ISR) != 3 {
+			t.Errorf("partition %d, on the disk %t: leader %d, was %d, ISR %v",
+				id, slices.Contains(lost, id), now.Leader, was.Leader, now.ISR)
 		}
 	}
 	checkKept(t, cluster, topic, producer.Acked())
@@ -155,7 +160,8 @@ func TestAFailedDiskCostsABrokerOnlyWhatIsOnIt(t *testing.T) {
 // checkGoesOn checks that the broker serves without the failed disk, and stops it cleanly.
 func (b *diskBroker) checkGoesOn(t *testing.T, admin *kadm.Client, topic string) {
 	t.Helper()
-	if kept, lost, failure := b.held(t, admin, topic); len(kept) != 3 || len(lost) != 0 || !errors.Is(failure, kerr.KafkaStorageError) {
+	kept, lost, failure := b.held(t, admin, topic)
+	if len(kept) != 3 || len(lost) != 0 || !errors.Is(failure, kerr.KafkaStorageError) {
 		t.Errorf("described as %v and %v, %v", kept, lost, failure)
 	}
 	const metric = "kafka_log_logmanager_offlinelogdirectorycount 1"

@@ -67,11 +67,13 @@ func TestExplainSaysWhyAndAsOfShowsBothStates(t *testing.T) {
 	c.Kill("b2")
 	awaitExplained(t, c, "refuses connections", "broker", "2")
 	e := awaitExplained(t, c, "replica 2 is not in the ISR: broker 2 was fenced", led)
-	if story := e.Story[len(e.Story)-1]; !strings.Contains(story, "leader 2 -> ") || !strings.Contains(story, "refuses connections") {
+	story := e.Story[len(e.Story)-1]
+	if !strings.Contains(story, "leader 2 -> ") || !strings.Contains(story, "refuses connections") {
 		t.Errorf("the history of %s ends with %q", led, story)
 	}
 	awaitExplained(t, c, "it has no leader: only replicas [2] can lead without losing records", alone)
-	awaitExplained(t, c, "it cannot be created: INVALID_REPLICATION_FACTOR", "larger", "--partitions", "1", "--replication-factor", "4")
+	awaitExplained(t, c, "it cannot be created: INVALID_REPLICATION_FACTOR",
+		"larger", "--partitions", "1", "--replication-factor", "4")
 	after := offsetOf(t, c)
 	wantAsOf(t, c, before, "active", "broker", "2")
 	wantAsOf(t, c, after, "fenced", "broker", "2")

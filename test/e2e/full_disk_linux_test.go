@@ -56,13 +56,15 @@ func startFullCluster(t *testing.T) *fullCluster {
 	harness.NeedDisks(t, fileSystem)
 	dir := harness.NewDir(t)
 	c := &fullCluster{t: t, disks: harness.MountDisks(t, dir, fileSystem, bytes, "b1", "b2", "b3")}
-	c.Cluster = harness.Start(t, harness.Options{Dir: dir, Controllers: 1, Set: []string{"group.initial.rebalance.delay.ms=0"}})
+	c.Cluster = harness.Start(t,
+		harness.Options{Dir: dir, Controllers: 1, Set: []string{"group.initial.rebalance.delay.ms=0"}})
 	c.raw = c.client()
 	c.admin = kadm.NewClient(c.raw)
 	createTopic(t, c.Cluster, "flood", 3, 3)
 	createTopic(t, c.Cluster, "kept", 1, 3)
 	c.awaitWrite("kept", patience)
-	producer := c.client(kgo.DefaultProduceTopic("flood"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.MaxBufferedRecords(64))
+	producer := c.client(kgo.DefaultProduceTopic("flood"),
+		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.MaxBufferedRecords(64))
 	value := make([]byte, 100<<10)
 	_, _ = rand.Read(value) // never fails
 	var producing sync.WaitGroup
@@ -99,10 +101,13 @@ func (c *fullCluster) write(topic string) error {
 	if err != nil {
 		return err
 	}
-	batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli(), Value: make([]byte, 16)}}, recordbatch.BuildOptions{})
+	batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli(), Value: make([]byte, 16)}},
+		recordbatch.BuildOptions{})
 	c.must(err)
 	req := kmsg.NewPtrProduceRequest()
-	req.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, TopicID: detail.ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}
+	req.Topics = []kmsg.ProduceRequestTopic{
+		{Topic: topic, TopicID: detail.ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}},
+	}
 	resp, err := req.RequestWith(c.t.Context(), c.raw.Broker(int(detail.Partitions[0].Leader)))
 	if err == nil {
 		err = kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
@@ -149,7 +154,8 @@ func (c *fullCluster) awaitFlood(after string) {
 
 func (c *fullCluster) setRetention(ms string) {
 	c.t.Helper()
-	altered, err := c.admin.AlterTopicConfigs(c.t.Context(), []kadm.AlterConfig{{Name: "retention.ms", Value: &ms}}, "flood")
+	altered, err := c.admin.AlterTopicConfigs(c.t.Context(), []kadm.AlterConfig{{Name: "retention.ms", Value: &ms}},
+		"flood")
 	c.must(err)
 	c.must(altered[0].Err)
 }
@@ -264,7 +270,8 @@ func TestABrokerReportsTheStateOfItsDisk(t *testing.T) {
 			if err != nil || len(reports) == 0 {
 				return fmt.Errorf("no report: %w", err)
 			}
-			if d = reports[0].GetHealth().GetDirectories()[0]; d.GetState() != want || !strings.HasPrefix(d.GetPath(), disk.Path()) {
+			d = reports[0].GetHealth().GetDirectories()[0]
+			if d.GetState() != want || !strings.HasPrefix(d.GetPath(), disk.Path()) {
 				return fmt.Errorf("reported as %v", d)
 			}
 			return nil
@@ -274,7 +281,8 @@ func TestABrokerReportsTheStateOfItsDisk(t *testing.T) {
 	c.takeSpace(disk, 95)
 	c.awaitDoctor("log directory "+disk.Path(), "kept")
 	c.must(disk.Fill())
-	if d := await(quorumv1.DirectoryState_DIRECTORY_STATE_FULL); len(d.GetLargestTopics()) != 1 || d.GetFreeBytes() >= d.GetReserveBytes() {
+	if d := await(quorumv1.DirectoryState_DIRECTORY_STATE_FULL); len(d.GetLargestTopics()) != 1 ||
+		d.GetFreeBytes() >= d.GetReserveBytes() {
 		t.Errorf("reported as %v", d)
 	}
 	c.awaitDoctor("log directory "+disk.Path(), "is full")

@@ -19,7 +19,8 @@ func TestOneGroupCannotTakeTheGroupBudget(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "230MiB")
 	for _, protocol := range []string{"consumer", "classic"} {
 		t.Run(protocol, func(t *testing.T) {
-			cluster := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1, Set: []string{"offsets.topic.num.partitions=1"}})
+			cluster := harness.Start(t,
+				harness.Options{Controllers: 1, Brokers: 1, Set: []string{"offsets.topic.num.partitions=1"}})
 			conn, err := wire.Dial(t.Context(), cluster.BootstrapServers()[0], wire.Options{})
 			if err != nil {
 				t.Fatal(err)
@@ -57,7 +58,8 @@ func TestOneGroupCannotTakeTheGroupBudget(t *testing.T) {
 
 func joinWithRack(t *testing.T, conn *wire.Conn, group string, member, rackBytes int) error {
 	resp, err := conn.Request(t.Context(), &kmsg.ConsumerGroupHeartbeatRequest{
-		Version: 1, Group: group, MemberID: strconv.Itoa(member), RackID: new(strings.Repeat("r", rackBytes)), RebalanceTimeoutMillis: 60_000,
+		Version: 1, Group: group, MemberID: strconv.Itoa(member),
+		RackID: new(strings.Repeat("r", rackBytes)), RebalanceTimeoutMillis: 60_000,
 		SubscribedTopicNames: []string{"t"}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{},
 	})
 	if err != nil {

@@ -23,12 +23,14 @@ const groupMembers = 3
 func TestCommittedOffsetsOutliveTheirCoordinator(t *testing.T) {
 	t.Parallel()
 	const topic, group = "consumed", "readers"
-	cluster := harness.Start(t, harness.Options{Set: []string{"offsets.topic.num.partitions=3", "group.initial.rebalance.delay.ms=0"}})
+	cluster := harness.Start(t,
+		harness.Options{Set: []string{"offsets.topic.num.partitions=3", "group.initial.rebalance.delay.ms=0"}})
 	createTopic(t, cluster, topic, 4, 3)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	producer, err := records.NewProducer(records.ProducerOptions{
-		Seeds: cluster.BootstrapServers(), Topic: topic, InFlight: 64, PerSecond: 500, ValueBytes: 64, Client: []kgo.Opt{kgo.MetadataMinAge(100 * time.Millisecond)},
+		Seeds: cluster.BootstrapServers(), Topic: topic, InFlight: 64, PerSecond: 500,
+		ValueBytes: 64, Client: []kgo.Opt{kgo.MetadataMinAge(100 * time.Millisecond)},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -73,8 +75,10 @@ func TestCommittedOffsetsOutliveTheirCoordinator(t *testing.T) {
 
 func newMember(t *testing.T, cluster *harness.Cluster, topic, group string) *kgo.Client {
 	t.Helper()
-	member, err := kgo.NewClient(kgo.SeedBrokers(cluster.BootstrapServers()...), kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.FetchMaxWait(100*time.Millisecond),
+	member, err := kgo.NewClient(kgo.SeedBrokers(cluster.BootstrapServers()...),
+		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
+		kgo.BlockRebalanceOnPoll(), kgo.FetchMaxWait(100*time.Millisecond),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.HeartbeatInterval(500*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)

@@ -85,7 +85,9 @@ func random(dice *rand.Rand, n int) []byte {
 func TestHostileBytesOnEveryPortHaveNoEffect(t *testing.T) {
 	cluster := harness.Start(t, harness.Options{})
 	createTopic(t, cluster, "undisturbed", 6, 3)
-	producer, err := records.NewProducer(records.ProducerOptions{Seeds: cluster.BootstrapServers(), Topic: "undisturbed", InFlight: 64, PerSecond: 1000, ValueBytes: 100})
+	producer, err := records.NewProducer(records.ProducerOptions{
+		Seeds: cluster.BootstrapServers(), Topic: "undisturbed", InFlight: 64, PerSecond: 1000, ValueBytes: 100,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +101,8 @@ func TestHostileBytesOnEveryPortHaveNoEffect(t *testing.T) {
 	before := footprints(t, cluster)
 
 	nodes := cluster.Nodes()
-	for kind, addresses := range map[string][]string{"broker": portsOf(nodes, localcluster.Broker), "quorum": portsOf(nodes, localcluster.Quorum), "admin": adminPorts(nodes)} {
+	for kind, addresses := range map[string][]string{"broker": portsOf(nodes,
+		localcluster.Broker), "quorum": portsOf(nodes, localcluster.Quorum), "admin": adminPorts(nodes)} {
 		hostile(t, kind, addresses, hostileConnections, rand.New(rand.NewPCG(1, 1)))
 		awaitProgress(t, producer)
 	}
@@ -135,7 +138,8 @@ func warmUp(t *testing.T, cluster *harness.Cluster) {
 	t.Helper()
 	nodes := cluster.Nodes()
 	dice := rand.New(rand.NewPCG(1, 2))
-	hostile(t, "warm-up", append(append(portsOf(nodes, localcluster.Broker), portsOf(nodes, localcluster.Quorum)...), adminPorts(nodes)...), 10*len(payloads), dice)
+	hostile(t, "warm-up", append(append(portsOf(nodes, localcluster.Broker), portsOf(nodes, localcluster.Quorum)...),
+		adminPorts(nodes)...), 10*len(payloads), dice)
 }
 
 // hostile makes n connections, spread over the addresses and the payloads, some at a time.
@@ -236,6 +240,7 @@ func awaitFootprints(t *testing.T, cluster *harness.Cluster, before map[string]f
 		return nil
 	})
 	for name, now := range footprints(t, cluster) {
-		t.Logf("%s: resident %d -> %d KiB, descriptors %d -> %d", name, before[name].resident>>10, now.resident>>10, before[name].descriptors, now.descriptors)
+		t.Logf("%s: resident %d -> %d KiB, descriptors %d -> %d",
+			name, before[name].resident>>10, now.resident>>10, before[name].descriptors, now.descriptors)
 	}
 }

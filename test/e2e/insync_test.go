@@ -26,7 +26,8 @@ func TestRollingRestartWaitsForTheISR(t *testing.T) {
 		t.Errorf("/readyz/in-sync: %v", err)
 	}
 	out, err := cluster.Skiff("broker", "wait", "3", "--timeout", "3s")
-	if err == nil || !strings.Contains(out+err.Error(), "not in the ISR of orders-") || !strings.Contains(err.Error(), "exit status 10") {
+	if err == nil || !strings.Contains(out+err.Error(), "not in the ISR of orders-") ||
+		!strings.Contains(err.Error(), "exit status 10") {
 		t.Errorf("broker wait: %v\n%s", err, out)
 	}
 

@@ -41,7 +41,8 @@ func TestInternalTopicsGrowWithTheCluster(t *testing.T) {
 
 	later := []string{harness.FreeAddress(t), harness.FreeAddress(t)}
 	for i, address := range later {
-		cmd := exec.Command(harness.Binary(t), "brokerd", "--node-id", fmt.Sprint(i+2), "--data-dir", t.TempDir(), "--listeners", "PLAINTEXT://"+address,
+		cmd := exec.Command(harness.Binary(t), "brokerd", "--node-id", fmt.Sprint(i+2),
+			"--data-dir", t.TempDir(), "--listeners", "PLAINTEXT://"+address,
 			"--admin", "127.0.0.1:0", "--set", "controller.quorum.bootstrap.servers="+cluster.Controllers()[0])
 		harness.StartProcess(t, cmd, "").AwaitLine(t, "ready for clients")
 	}
@@ -58,7 +59,8 @@ func TestInternalTopicsGrowWithTheCluster(t *testing.T) {
 			return err
 		})
 	}
-	if out, err := cluster.Skiff("topic", "describe", fsm.TransactionsTopic); err != nil || !strings.Contains(out, "min.insync.replicas=2") {
+	if out, err := cluster.Skiff("topic", "describe", fsm.TransactionsTopic); err != nil ||
+		!strings.Contains(out, "min.insync.replicas=2") {
 		t.Errorf("want min.insync.replicas=2 (%v):\n%s", err, out)
 	}
 
@@ -78,7 +80,8 @@ func checkCoordinatorsServe(ctx context.Context, t *testing.T, later []string) {
 	})
 	var members []*kgo.Client
 	for group := range 6 {
-		member, err := kgo.NewClient(kgo.SeedBrokers(later...), kgo.ConsumerGroup(fmt.Sprint("g", group)), kgo.ConsumeTopics("t"))
+		member, err := kgo.NewClient(kgo.SeedBrokers(later...),
+			kgo.ConsumerGroup(fmt.Sprint("g", group)), kgo.ConsumeTopics("t"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -94,12 +97,14 @@ func checkCoordinatorsServe(ctx context.Context, t *testing.T, later []string) {
 // newTransactor returns a function that commits a transaction of one record.
 func newTransactor(t *testing.T, seeds []string) func(ctx context.Context, topic string) error {
 	t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.TransactionalID("early"), kgo.MetadataMinAge(100*time.Millisecond))
+	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...),
+		kgo.TransactionalID("early"), kgo.MetadataMinAge(100*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(client.Close)
 	return func(ctx context.Context, topic string) error {
-		return errors.Join(client.BeginTransaction(), client.ProduceSync(ctx, &kgo.Record{Topic: topic}).FirstErr(), client.EndTransaction(ctx, kgo.TryCommit))
+		return errors.Join(client.BeginTransaction(),
+			client.ProduceSync(ctx, &kgo.Record{Topic: topic}).FirstErr(), client.EndTransaction(ctx, kgo.TryCommit))
 	}
 }

@@ -50,7 +50,8 @@ func TestADirectoryOfKafkaIsRefusedBeforeAnythingIsWritten(t *testing.T) {
 		if err := os.MkdirAll(filepath.Join(dir, "kafka", "orders-0"), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, "kafka", "meta.properties"), []byte("version=1\nnode.id=1\n"), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, "kafka", "meta.properties"),
+			[]byte("version=1\nnode.id=1\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		before := describeTree(t, dir)

@@ -37,7 +37,8 @@ func listOf[T any](n int, item func(name string) T) []T {
 	return list
 }
 
-// largestRequests returns requests at the limits of a broker with runtimeBytes; docs/reference/divergence.md has those limits.
+// largestRequests returns requests at the limits of a broker with runtimeBytes; docs/reference/divergence.md has those
+// limits.
 func largestRequests() []kmsg.Request {
 	requestBytes := int(brokerd.BudgetsFor(runtimeBytes).Requests)
 	smallBytes := requestBytes / 32
@@ -46,27 +47,39 @@ func largestRequests() []kmsg.Request {
 	tag.Set(9, nil)
 	invalid := "!" + strings.Repeat("x", 7) // the response then has an error message for each name
 	return []kmsg.Request{
-		&kmsg.MetadataRequest{Version: 9, Topics: listOf(items, func(n string) kmsg.MetadataRequestTopic { return kmsg.MetadataRequestTopic{Topic: new(n + invalid)} })},
+		&kmsg.MetadataRequest{Version: 9, Topics: listOf(items, func(n string) kmsg.MetadataRequestTopic {
+			return kmsg.MetadataRequestTopic{Topic: new(n + invalid)}
+		})},
 		&kmsg.MetadataRequest{Version: 9, Topics: listOf(items/2, func(n string) kmsg.MetadataRequestTopic {
 			return kmsg.MetadataRequestTopic{Topic: &n, UnknownTags: tag}
 		})},
-		&kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxWaitMillis: 500, MinBytes: 1, MaxBytes: 1 << 30, Topics: []kmsg.FetchRequestTopic{
-			{Topic: "steady", Partitions: slices.Repeat([]kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20}}, items)},
-		}},
+		&kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxWaitMillis: 500,
+			MinBytes: 1, MaxBytes: 1 << 30, Topics: []kmsg.FetchRequestTopic{
+				{Topic: "steady", Partitions: slices.Repeat([]kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20}}, items)},
+			}},
 		&kmsg.ProduceRequest{Version: 9, Acks: -1, Topics: []kmsg.ProduceRequestTopic{
-			{Topic: "steady", Partitions: slices.Repeat([]kmsg.ProduceRequestTopicPartition{{Records: make([]byte, requestBytes/items-8)}}, items)},
+			{Topic: "steady", Partitions: slices.Repeat([]kmsg.ProduceRequestTopicPartition{
+				{Records: make([]byte, requestBytes/items-8)},
+			}, items)},
 		}},
-		&kmsg.OffsetFetchRequest{Version: 7, Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "unknown", Partitions: make([]int32, items)}}},
+		&kmsg.OffsetFetchRequest{
+			Version: 7, Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "unknown", Partitions: make([]int32, items)}},
+		},
 		&kmsg.DescribeConfigsRequest{Version: 4, Resources: listOf(items, func(n string) kmsg.DescribeConfigsRequestResource {
 			return kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: n + invalid}
 		})},
 		&kmsg.FindCoordinatorRequest{Version: 4, CoordinatorType: 1, CoordinatorKeys: make([]string, items)},
-		&kmsg.ListOffsetsRequest{Version: 1, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "unknown", Partitions: make([]kmsg.ListOffsetsRequestTopicPartition, items)}}},
-		&kmsg.DeleteRecordsRequest{Version: 2, TimeoutMillis: 1000, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: "unknown", Partitions: make([]kmsg.DeleteRecordsRequestTopicPartition, items)}}},
+		&kmsg.ListOffsetsRequest{Version: 1, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{
+			{Topic: "unknown", Partitions: make([]kmsg.ListOffsetsRequestTopicPartition, items)},
+		}},
+		&kmsg.DeleteRecordsRequest{Version: 2, TimeoutMillis: 1000, Topics: []kmsg.DeleteRecordsRequestTopic{
+			{Topic: "unknown", Partitions: make([]kmsg.DeleteRecordsRequestTopicPartition, items)},
+		}},
 	}
 }
 
-// sendLarge sends one request from a host of the loopback network. If read is false, it waits only for the response to begin.
+// sendLarge sends one request from a host of the loopback network.
+// If read is false, it waits only for the response to begin.
 func sendLarge(ctx context.Context, host byte, address string, raw []byte, read bool) error {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
@@ -92,7 +105,8 @@ func sendLarge(ctx context.Context, host byte, address string, raw []byte, read 
 	return err
 }
 
-// Half of the connections do not read their responses. Producers with acks=all run meanwhile, so both brokers replicate.
+// Half of the connections do not read their responses.
+// Producers with acks=all run meanwhile, so both brokers replicate.
 func TestLargestRequestsKeepABrokerWithinItsMemory(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", fmt.Sprint(runtimeBytes))
 	cluster := harness.Start(t, harness.Options{Controllers: 1, Brokers: 2})
@@ -122,7 +136,8 @@ func TestLargestRequestsKeepABrokerWithinItsMemory(t *testing.T) {
 	for kind, req := range requests {
 		t.Logf("%T: %d served", req, served[kind].Load())
 		if (served[kind].Load() == 0) != (req == kmsg.Request(tooLarge)) {
-			t.Errorf("request %d (%T) was served %d times; only the last one is above the limits", kind, req, served[kind].Load())
+			t.Errorf("request %d (%T) was served %d times; only the last one is above the limits",
+				kind, req, served[kind].Load())
 		}
 	}
 	peak := peakResident(t, broker.PID)

@@ -66,7 +66,8 @@ func (w *epochWatch) look(ctx context.Context, cluster *harness.Cluster, n local
 	}
 	w.mu.Lock()
 	w.watch.See(records.Sighting{
-		Node: n.Name, PID: status.PID, Lineage: status.Lineage.Number, LineageUUID: status.Lineage.UUID, Offset: status.MetadataOffset,
+		Node: n.Name, PID: status.PID, Lineage: status.Lineage.Number,
+		LineageUUID: status.Lineage.UUID, Offset: status.MetadataOffset,
 		ControllerEpoch: status.ControllerEpoch, Digest: status.Digest, BrokerEpoch: -1,
 	})
 	w.mu.Unlock()
@@ -83,7 +84,8 @@ func (w *epochWatch) look(ctx context.Context, cluster *harness.Cluster, n local
 	defer w.mu.Unlock()
 	for _, p := range told.Partitions {
 		w.watch.SeeLeader(records.Leadership{
-			Broker: n.Name, PID: status.PID, Topic: told.TopicID, Partition: p.Partition, LeaderEpoch: p.LeaderEpoch, Leader: p.Leader,
+			Broker: n.Name, PID: status.PID, Topic: told.TopicID,
+			Partition: p.Partition, LeaderEpoch: p.LeaderEpoch, Leader: p.Leader,
 		})
 	}
 }

@@ -79,7 +79,8 @@ func TestPausedControllerRespondsCorrectly(t *testing.T) {
 		told[op.Outcome]++
 		history = append(history, find(t, view, op.Name))
 	}
-	t.Logf("%s was paused and %s took over; the paused node's %d callers received %v", first, second, racingCalls+queuedCalls, told)
+	t.Logf("%s was paused and %s took over; the paused node's %d callers received %v",
+		first, second, racingCalls+queuedCalls, told)
 	if told[records.Unknown] > racingCalls+queuedCalls/2 {
 		t.Errorf("callers with unread requests received no result: %v", told)
 	}
@@ -154,7 +155,8 @@ func (q *queue) create(name string, conn *grpc.ClientConn) {
 	op := records.TopicOp{Name: name, Verb: records.Create, Call: time.Now().UnixNano()}
 	resp, err := controllerv1.NewAdminServiceClient(conn).CreateTopics(ctx, &controllerv1.CreateTopicsRequest{
 		Context: &controllerv1.RequestContext{
-			RequestId: id, TimeoutMs: patience.Milliseconds(), Cause: &metadatav1.Cause{Principal: "User:test", RequestKind: "CreateTopics"},
+			RequestId: id, TimeoutMs: patience.Milliseconds(),
+			Cause: &metadatav1.Cause{Principal: "User:test", RequestKind: "CreateTopics"},
 		},
 		Topics: []*controllerv1.CreatableTopic{{Name: name, NumPartitions: 1, ReplicationFactor: 1}},
 	})

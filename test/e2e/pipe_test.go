@@ -31,7 +31,10 @@ func shellOf(t testing.TB, c *harness.Cluster, dir string) func(script string) s
 
 // Each user has a password, and only the rights that Kafka's tool for the same task needs.
 func TestProduceConsumeAndTrimInPipesWithTheLeastRights(t *testing.T) {
-	c := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1, Secure: true, Set: []string{"group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1"}})
+	c := harness.Start(t,
+		harness.Options{Controllers: 1, Brokers: 1, Secure: true, Set: []string{
+			"group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1",
+		}})
 	run := shellOf(t, c, t.TempDir())
 	run(`skiff topic create orders --partitions 1
 		skiff acl add --allow-principal User:read --operation read --group readers
@@ -85,7 +88,8 @@ func BenchmarkPipeAgainstKcat(b *testing.B) {
 				measure("produce-skiff", fmt.Sprintf("skiff topic produce skiff-%d <input", round))
 				measure("produce-kcat", fmt.Sprintf("kcat -b $BROKERS -P -t kcat-%d -X enable.idempotence=true <input", round))
 				ours := measure("consume-skiff", fmt.Sprintf("skiff topic consume kcat-%d | wc -c", round))
-				theirs := measure("consume-kcat", fmt.Sprintf("kcat -b $BROKERS -C -t skiff-%d -e -q %s | wc -c", round, kcatWithoutPauses))
+				theirs := measure("consume-kcat",
+					fmt.Sprintf("kcat -b $BROKERS -C -t skiff-%d -e -q %s | wc -c", round, kcatWithoutPauses))
 				if want := fmt.Sprint(len(input)); ours != want || theirs != want {
 					b.Fatalf("skiff has read %s bytes and kcat %s, want %s", ours, theirs, want)
 				}

@@ -47,7 +47,8 @@ func TestReadmeFormsAQuorumAndRestoresIt(t *testing.T) {
 	harness.SkipIfShort(t)
 	page := harness.InChapter(t, "../../README.md", "A quorum, a broker and a backup by hand")[0]
 	free := map[string]string{}
-	page.Text = regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAllStringFunc(strings.ReplaceAll(page.Text, "\\\n", ""), func(written string) string {
+	page.Text = regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAllStringFunc(strings.ReplaceAll(page.Text,
+		"\\\n", ""), func(written string) string {
 		if free[written] == "" {
 			var err error
 			if free[written], err = freeport.Address(); err != nil {
@@ -80,8 +81,9 @@ func TestReadmeFormsAQuorumAndRestoresIt(t *testing.T) {
 		}
 	}
 	for script, want := range map[string]string{
-		"echo hello | skiff topic produce orders; skiff topic consume orders":                                        "hello",
-		"skiff snapshot save r.snapshot --controllers " + free["127.0.0.1:7201"] + "; skiff snapshot top r.snapshot": "orders",
+		"echo hello | skiff topic produce orders; skiff topic consume orders": "hello",
+		"skiff snapshot save r.snapshot --controllers " +
+			free["127.0.0.1:7201"] + "; skiff snapshot top r.snapshot": "orders",
 		"skiff quorumd --help": "quorumd --node-id 101",
 		"skiff brokerd --help": "brokerd --node-id 1",
 	} {

@@ -21,7 +21,8 @@ func TestLargeQuorumIsRecovered(t *testing.T) {
 	run := func(want string, args ...string) {
 		began := time.Now()
 		out, err := exec.Command(harness.Binary(t), append(args, "--timeout", "3m")...).CombinedOutput()
-		if t.Logf("%v: %.1f s\n%s", args[:2], time.Since(began).Seconds(), out); err != nil || !strings.Contains(string(out), want) {
+		if t.Logf("%v: %.1f s\n%s",
+			args[:2], time.Since(began).Seconds(), out); err != nil || !strings.Contains(string(out), want) {
 			t.Fatalf("%v, want success and %q", err, want)
 		}
 	}
@@ -37,7 +38,8 @@ func TestLargeQuorumIsRecovered(t *testing.T) {
 	survivor.Kill()
 	run("reading the metadata of broker 4", "quorum", "recover", "--voters", spare.String(), "--lost", "101")
 	harness.Eventually(t, patience, "the broker serves the last topic", func() error {
-		return exec.Command(harness.Binary(t), "topic", "describe", fmt.Sprintf("topic-%06d", scaleTopics-1), "--controllers", spare.Address).Run()
+		return exec.Command(harness.Binary(t),
+			"topic", "describe", fmt.Sprintf("topic-%06d", scaleTopics-1), "--controllers", spare.Address).Run()
 	})
 }
 

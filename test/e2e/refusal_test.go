@@ -39,7 +39,8 @@ func brokerProcess(t *testing.T, args ...string) (int, string) {
 // brokerArgs returns the flags of an extra broker for the cluster, on free ports.
 func brokerArgs(cluster *harness.Cluster, id, dir string) []string {
 	return []string{
-		"--set", "node.id=" + id, "--set", "log.dirs=" + dir, "--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "admin.listeners=127.0.0.1:0",
+		"--set", "node.id=" + id, "--set", "log.dirs=" + dir, "--set",
+		"listeners=PLAINTEXT://127.0.0.1:0", "--set", "admin.listeners=127.0.0.1:0",
 		"--set", "controller.quorum.bootstrap.servers=" + strings.Join(cluster.Controllers(), ","),
 	}
 }
@@ -93,7 +94,8 @@ func TestABrokerIDThatIsAliveElsewhereIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if after.BrokerEpoch != before.BrokerEpoch || after.Fenced {
-		t.Errorf("the running broker has epoch %d (fenced: %v), want epoch %d", after.BrokerEpoch, after.Fenced, before.BrokerEpoch)
+		t.Errorf("the running broker has epoch %d (fenced: %v), want epoch %d",
+			after.BrokerEpoch, after.Fenced, before.BrokerEpoch)
 	}
 }
 

@@ -29,7 +29,8 @@ func TestReplacingANodeOfALargeQuorumIsQuick(t *testing.T) {
 	file := filepath.Join(harness.NewDir(t), "large.snapshot")
 	writeLarge(t, file)
 	nodes := []*quorumd{startQuorumd(t, 101), startQuorumd(t, 102), startQuorumd(t, 103)}
-	run("snapshot", "restore", file, "--replace", "--yes-go-back", "--voters", fmt.Sprintf("%s,%s,%s", nodes[0], nodes[1], nodes[2]))
+	run("snapshot", "restore", file, "--replace", "--yes-go-back",
+		"--voters", fmt.Sprintf("%s,%s,%s", nodes[0], nodes[1], nodes[2]))
 	for i, old := range nodes {
 		other := nodes[(i+1)%len(nodes)]
 		other.awaitReady()

@@ -28,7 +28,9 @@ func TestAClusterWhoseProcessesAreAllKilledAtOnceContinuesWithTheSameTopicsAndRe
 func continues(t *testing.T, end func(*harness.Cluster)) {
 	cluster := harness.Start(t, harness.Options{})
 	created := createTopic(t, cluster, "kept", 6, 3)
-	producer, err := records.NewProducer(records.ProducerOptions{Seeds: cluster.BootstrapServers(), Topic: "kept", InFlight: 256, ValueBytes: 100})
+	producer, err := records.NewProducer(records.ProducerOptions{
+		Seeds: cluster.BootstrapServers(), Topic: "kept", InFlight: 256, ValueBytes: 100,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +63,8 @@ func continues(t *testing.T, end func(*harness.Cluster)) {
 		t.Errorf("cluster %s lineage %v, before %s %v", after.ClusterID, after.Lineage, before.ClusterID, before.Lineage)
 	}
 	if after.MetadataOffset <= before.MetadataOffset || after.ControllerEpoch <= before.ControllerEpoch {
-		t.Errorf("metadata offset %d and controller epoch %d did not grow from %d and %d", after.MetadataOffset, after.ControllerEpoch,
+		t.Errorf("metadata offset %d and controller epoch %d did not grow from %d and %d",
+			after.MetadataOffset, after.ControllerEpoch,
 			before.MetadataOffset, before.ControllerEpoch)
 	}
 	if got := cluster.Controllers(); len(got) != 3 || got[0] != controllers[0] {

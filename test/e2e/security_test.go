@@ -76,18 +76,23 @@ func aclsAreKept(t *testing.T, a *administration) {
 		t.Errorf("no warning that this is not enforced:\n%s", out)
 	}
 	const read = "allow User:ann from * to read topic literal orders"
-	if out := a.must(t, "acl", "list", "--topic", "orders"); !strings.Contains(out, read) || !strings.Contains(out, "to write topic") {
+	if out := a.must(t, "acl", "list", "--topic", "orders"); !strings.Contains(out, read) ||
+		!strings.Contains(out, "to write topic") {
 		t.Errorf("listed\n%s", out)
 	}
-	if out := a.must(t, "acl", "delete", "--principal", "User:ann", "--operation", "write"); !strings.Contains(out, "to write topic") || strings.Contains(out, read) {
+	if out := a.must(t, "acl", "delete", "--principal", "User:ann", "--operation",
+		"write"); !strings.Contains(out, "to write topic") || strings.Contains(out, read) {
 		t.Errorf("deleted\n%s", out)
 	}
-	if then, now := a.must(t, "acl", "list", "--as-of", justBefore(t, a, "entry removed")), a.must(t, "acl", "list"); !strings.Contains(then, "to write topic") || strings.Contains(now, "to write topic") {
+	then, now := a.must(t, "acl", "list", "--as-of", justBefore(t, a, "entry removed")), a.must(t, "acl", "list")
+	if !strings.Contains(then, "to write topic") || strings.Contains(now, "to write topic") {
 		t.Errorf("before the deletion\n%s\nafter it\n%s", then, now)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	if _, err := a.admin(t).DescribeACLs(ctx, kadm.NewACLs().AnyResource().Allow().AllowHosts().Deny().DenyHosts().Operations().ResourcePatternType(kadm.ACLPatternAny)); err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+	_, err := a.admin(t).DescribeACLs(ctx,
+		kadm.NewACLs().AnyResource().Allow().AllowHosts().Deny().DenyHosts().Operations().ResourcePatternType(kadm.ACLPatternAny))
+	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
 		t.Error(err)
 	}
 	if out := a.must(t, "history"); !strings.Contains(out, "access control entry added: "+read) {
@@ -100,12 +105,16 @@ func scramsAreKept(t *testing.T, a *administration) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	admin := a.admin(t)
-	if r, err := admin.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "ann", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "battery staple"}}); err != nil || r.Error() != nil {
+	if r, err := admin.AlterUserSCRAMs(ctx, nil,
+		[]kadm.UpsertSCRAM{
+			{User: "ann", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "battery staple"},
+		}); err != nil || r.Error() != nil {
 		t.Fatalf("%v %v", r, err)
 	}
 	a.eventually(t, "the broker that is asked knows both users", func() error {
 		r, err := admin.DescribeUserSCRAMs(ctx)
-		if err == nil && (len(r) != 2 || r["ann"].CredInfos[0].Iterations != 4096 || r["bob"].CredInfos[0].Mechanism != kadm.ScramSha512) {
+		if err == nil &&
+			(len(r) != 2 || r["ann"].CredInfos[0].Iterations != 4096 || r["bob"].CredInfos[0].Mechanism != kadm.ScramSha512) {
 			err = fmt.Errorf("described %+v", r)
 		}
 		return err
@@ -113,11 +122,13 @@ func scramsAreKept(t *testing.T, a *administration) {
 	if out := a.must(t, "user", "list"); !strings.Contains(out, "SCRAM-SHA-512") {
 		t.Errorf("listed\n%s", out)
 	}
-	if out := a.must(t, "user", "delete", "bob", "--mechanism", "SCRAM-SHA-512", "--dry-run") + a.must(t, "history"); strings.Contains(out, "stored_key") || strings.Contains(out, "storedKey") {
+	out := a.must(t, "user", "delete", "bob", "--mechanism", "SCRAM-SHA-512", "--dry-run") + a.must(t, "history")
+	if strings.Contains(out, "stored_key") || strings.Contains(out, "storedKey") {
 		t.Errorf("a key is shown:\n%s", out)
 	}
 	a.must(t, "user", "delete", "bob", "--mechanism", "SCRAM-SHA-512")
-	if then, now := a.must(t, "user", "list", "--as-of", justBefore(t, a, "bob")), a.must(t, "user", "list"); !strings.Contains(then, "bob") || strings.Contains(now, "bob") {
+	then, now := a.must(t, "user", "list", "--as-of", justBefore(t, a, "bob")), a.must(t, "user", "list")
+	if !strings.Contains(then, "bob") || strings.Contains(now, "bob") {
 		t.Errorf("before the deletion\n%s\nafter it\n%s", then, now)
 	}
 }
@@ -131,7 +142,8 @@ func tokensAreKept(t *testing.T, a *administration) {
 	if err != nil || made.HMAC == "" {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if out := a.must(t, "token", "list", "--owner", "User:ann"); !strings.Contains(out, made.ID) || strings.Contains(out, made.HMAC) {
+	if out := a.must(t, "token", "list", "--owner", "User:ann"); !strings.Contains(out, made.ID) ||
+		strings.Contains(out, made.HMAC) {
 		t.Errorf("listed\n%s", out)
 	}
 	a.must(t, "token", "renew", made.ID, "--for", "30m")
@@ -142,7 +154,8 @@ func tokensAreKept(t *testing.T, a *administration) {
 	if out := a.must(t, "token", "list", "--as-of", justBefore(t, a, made.ID)); !strings.Contains(out, made.ID) {
 		t.Errorf("before the end\n%s", out)
 	}
-	if out, err := a.skiff(t, "", "token", "renew", made.ID); err == nil || !strings.Contains(out, "there is no delegation token") {
+	if out, err := a.skiff(t, "", "token", "renew", made.ID); err == nil ||
+		!strings.Contains(out, "there is no delegation token") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

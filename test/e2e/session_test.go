@@ -72,7 +72,8 @@ func TestAShorterSessionTimeoutFencesNoBroker(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(path, []byte(strings.ReplaceAll(string(config), long, "broker.session.timeout.ms=2000")), 0o600); err != nil {
+		if err := os.WriteFile(path,
+			[]byte(strings.ReplaceAll(string(config), long, "broker.session.timeout.ms=2000")), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		c.Restart(name)

@@ -25,8 +25,9 @@ const (
 	scaleBytes      = 1_000_000_000
 )
 
-// TestLargeSnapshotsAreQuickAndSmall saves, verifies, restores and inspects a snapshot of a million partitions, each in less than
-// 30 s and 1 GB, with progress on stderr. It takes a minute and is run with SKIFF_TEST_SCALE=1; its figures are in test/bench/RESULTS.md.
+// TestLargeSnapshotsAreQuickAndSmall saves, verifies, restores and inspects a snapshot of a million partitions, each in
+// less than 30 s and 1 GB, with progress on stderr.
+// It takes a minute and is run with SKIFF_TEST_SCALE=1; its figures are in test/bench/RESULTS.md.
 func TestLargeSnapshotsAreQuickAndSmall(t *testing.T) {
 	switch scale := os.Getenv("SKIFF_TEST_SCALE"); scale {
 	case "":
@@ -61,7 +62,8 @@ func TestLargeSnapshotsAreQuickAndSmall(t *testing.T) {
 // scaleBatch wraps records in a batch.
 func scaleBatch(records ...*metadatav1.Record) []*metadatav1.Batch {
 	return []*metadatav1.Batch{{
-		TimeMs: 1, RequestId: make([]byte, 16), Cause: &metadatav1.Cause{Principal: "test"}, Reason: &metadatav1.Reason{Code: "test"}, Records: records,
+		TimeMs: 1, RequestId: make([]byte, 16), Cause: &metadatav1.Cause{Principal: "test"},
+		Reason: &metadatav1.Reason{Code: "test"}, Records: records,
 	}}
 }
 
@@ -69,7 +71,8 @@ func scaleBatch(records ...*metadatav1.Record) []*metadatav1.Batch {
 func writeLarge(t *testing.T, path string) {
 	t.Helper()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: fsm.UUID{9}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{1}}.Proto(), NextMetadataOffset: 1, Level: fsm.NewestLevel,
+		ClusterId: fsm.UUID{9}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{1}}.Proto(),
+		NextMetadataOffset: 1, Level: fsm.NewestLevel,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -83,7 +86,8 @@ func writeLarge(t *testing.T, path string) {
 	for id := int32(1); id <= 3; id++ {
 		epoch, incarnation := img.NextOffset(), fsm.UUID{2, byte(id)}
 		fold(&metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{
-			BrokerId: id, BrokerEpoch: epoch, IncarnationId: incarnation.Bytes(), Fenced: true, Directories: [][]byte{incarnation.Bytes()},
+			BrokerId: id, BrokerEpoch: epoch, IncarnationId: incarnation.Bytes(),
+			Fenced: true, Directories: [][]byte{incarnation.Bytes()},
 			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "broker" + strconv.Itoa(int(id)), Port: 9092}},
 		}}})
 		fold(&metadatav1.Record{Kind: &metadatav1.Record_BrokerRegistrationChange{BrokerRegistrationChange: &metadatav1.BrokerRegistrationChange{
@@ -105,7 +109,9 @@ func writeLarge(t *testing.T, path string) {
 
 func largeTopic(n int) []*metadatav1.Record {
 	id := fsm.UUID{3, byte(n), byte(n >> 8), byte(n >> 16), 0x40, 0x80}
-	records := []*metadatav1.Record{{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: fmt.Sprintf("topic-%06d", n), TopicId: id.Bytes()}}}}
+	records := []*metadatav1.Record{
+		{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: fmt.Sprintf("topic-%06d", n), TopicId: id.Bytes()}}},
+	}
 	for p := range int32(scalePartitions) {
 		first := (int32(n) + p) % 3
 		replicas := []int32{first + 1, (first+1)%3 + 1, (first+2)%3 + 1}

@@ -43,7 +43,9 @@ func TestACreatedTopicIsVisibleWhereItWasAskedForWhenTheAnswerArrives(t *testing
 }
 
 // visibleElsewhere waits until each other broker has applied offset. It then requests the topic, without retries.
-func visibleElsewhere(ctx context.Context, t *testing.T, cluster *harness.Cluster, asked, topic string, offset int64, answered time.Time) []time.Duration {
+func visibleElsewhere(
+	ctx context.Context, t *testing.T, cluster *harness.Cluster, asked, topic string, offset int64, answered time.Time,
+) []time.Duration {
 	t.Helper()
 	var delays []time.Duration
 	for i, seed := range cluster.BootstrapServers() {

@@ -20,7 +20,8 @@ var run struct {
 	build func() (string, error)
 }
 
-// Main runs the tests of a package and returns their exit code: func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }.
+// Main runs the tests of a package and returns their exit code: func TestMain(m *testing.M) { os.Exit(harness.Main(m))
+// }.
 func Main(m *testing.M) int {
 	if dir := os.Getenv(janitorVariable); dir != "" {
 		if err := runJanitor(dir); err != nil {

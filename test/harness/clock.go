@@ -11,11 +11,12 @@ import (
 	"time"
 )
 
-// wallEpochSeconds is the time from 1885 to 1970. time.Now adds it to the system time, because a time.Time counts from 1885.
+// wallEpochSeconds is the time from 1885 to 1970.
+// time.Now adds it to the system time, because a time.Time counts from 1885.
 const wallEpochSeconds = 2_682_288_000
 
-// CopyWithWrongClock copies a Go program and shifts the wall clock of the copy by skew. Its monotonic clock is unchanged,
-// as on a machine whose date is set wrong.
+// CopyWithWrongClock copies a Go program and shifts the wall clock of the copy by skew. Its monotonic clock is
+// unchanged, as on a machine whose date is set wrong.
 //
 // The usual tools do not work here. Linux time namespaces do not cover the wall clock, and libfaketime hooks the C
 // library, which Go does not use. So this function changes the constant wallEpochSeconds in the machine code of

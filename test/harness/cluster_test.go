@@ -27,7 +27,8 @@ func TestClusterSurvivesStopAndCrash(t *testing.T) {
 	c.Start()
 	describeTopic(t, c)
 	after := c.AwaitAgreement(30 * time.Second)
-	if after.ClusterID != before.ClusterID || after.Lineage != before.Lineage || after.MetadataOffset <= before.MetadataOffset {
+	if after.ClusterID != before.ClusterID || after.Lineage != before.Lineage ||
+		after.MetadataOffset <= before.MetadataOffset {
 		t.Errorf("before %+v, after %+v", before, after)
 	}
 }

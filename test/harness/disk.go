@@ -69,8 +69,8 @@ func NeedDisks(t testing.TB, fileSystem string) {
 	t.Skip(err)
 }
 
-// MountDisks gives each node an empty disk, at dir/NODE, until the test ends. Call it before the nodes start. If the test
-// fails, the files are kept.
+// MountDisks gives each node an empty disk, at dir/NODE, until the test ends. Call it before the nodes start. If the
+// test fails, the files are kept.
 func MountDisks(t testing.TB, dir, fileSystem string, bytes int64, nodes ...string) map[string]*Disk {
 	t.Helper()
 	startJanitor(t, dir)
@@ -103,7 +103,8 @@ func (d *Disk) format(bytes int64) error {
 		return runIn("", "mkfs.xfs", "-q", d.image())
 	}
 	// No blocks are reserved for root, because the nodes run as root. The image is already zero.
-	return runIn("", "mkfs.ext4", "-q", "-b", "4096", "-m", "0", "-e", "remount-ro", "-E", "lazy_journal_init=1", d.image())
+	return runIn("", "mkfs.ext4", "-q", "-b", "4096", "-m", "0",
+		"-e", "remount-ro", "-E", "lazy_journal_init=1", d.image())
 }
 
 // mount attaches a loop device, which the kernel releases with the last mount.
@@ -134,7 +135,8 @@ func (d *Disk) remove(keep bool) error {
 		return errors.Join(err, d.unmount(), os.Remove(d.image()))
 	}
 	kept := d.path + ".kept"
-	return errors.Join(err, d.Free(), runIn("", "cp", "-a", d.path, kept), d.unmount(), os.Remove(d.image()), os.Rename(kept, d.path))
+	return errors.Join(err, d.Free(), runIn("", "cp", "-a", d.path, kept),
+		d.unmount(), os.Remove(d.image()), os.Rename(kept, d.path))
 }
 
 // open opens the mount point. It fails if nothing is mounted there, because a fault would then hit the machine's own
@@ -214,7 +216,8 @@ func (d *Disk) ageBootMark() error {
 	} else if err != nil {
 		return err
 	}
-	sealed, err := disk.Seal(magic, version, regexp.MustCompile(`"boot_id":"\w`).ReplaceAll(payload, []byte(`"boot_id":"x`)))
+	sealed, err := disk.Seal(magic, version,
+		regexp.MustCompile(`"boot_id":"\w`).ReplaceAll(payload, []byte(`"boot_id":"x`)))
 	if err != nil {
 		return err
 	}
@@ -287,7 +290,8 @@ func (d *Disk) UseUpInodes() error {
 	return err
 }
 
-// Free undoes Fill and UseUpInodes. It syncs the directory, because otherwise the next Fail could bring the filler back.
+// Free undoes Fill and UseUpInodes.
+// It syncs the directory, because otherwise the next Fail could bring the filler back.
 func (d *Disk) Free() error {
 	if err := d.removeFile(fillerFile); err != nil {
 		return err

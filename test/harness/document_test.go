@@ -23,7 +23,8 @@ func TestShellStopsAtTheFirstFailure(t *testing.T) {
 	s := NewShell(t, t.TempDir())
 	s.Export("CODE=3")
 	s.Define("tool.sh", `echo "$1"; return $CODE`)
-	if out, code, err := s.Run(t.Context(), "skiff version >/dev/null\ntool.sh first | cat\necho second"); out != "first\n" || code != 3 || err == nil {
+	out, code, err := s.Run(t.Context(), "skiff version >/dev/null\ntool.sh first | cat\necho second")
+	if out != "first\n" || code != 3 || err == nil {
 		t.Errorf("output %q, exit code %d, error %v", out, code, err)
 	}
 }

@@ -38,7 +38,8 @@ func StartLoad(t testing.TB, seeds []string, topic string, partitions, perSecond
 		p, err := records.NewProducer(records.ProducerOptions{
 			Seeds: seeds, Topic: topic, Producer: uint32(i), InFlight: inFlight, PerSecond: perSecond, ValueBytes: valueBytes,
 			Client: append([]kgo.Opt{
-				kgo.RecordPartitioner(kgo.BasicConsistentPartitioner(inTurn)), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(200 * time.Millisecond),
+				kgo.RecordPartitioner(kgo.BasicConsistentPartitioner(inTurn)),
+				kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(200 * time.Millisecond),
 				kgo.ProduceRequestTimeout(3 * time.Second), kgo.RequestTimeoutOverhead(2 * time.Second),
 			}, options...),
 		})
@@ -116,5 +117,6 @@ func (l *Load) End(t testing.TB, seeds []string) string {
 	for _, v := range violations {
 		t.Error(v)
 	}
-	return fmt.Sprintf("%s: %d records acknowledged, %d read, %d violations", l.topic, len(acked), len(read), len(violations))
+	return fmt.Sprintf("%s: %d records acknowledged, %d read, %d violations",
+		l.topic, len(acked), len(read), len(violations))
 }

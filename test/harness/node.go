@@ -207,7 +207,8 @@ func (c *Cluster) Agreement() (daemon.Status, error) {
 			first = s
 		}
 		if s.Lineage != first.Lineage || s.MetadataOffset != first.MetadataOffset || s.Digest != first.Digest {
-			return first, fmt.Errorf("%s has %v at %d with %s, %s has %v at %d with %s", c.ready.Nodes[0].Name, first.Lineage, first.MetadataOffset, first.Digest, n.Name, s.Lineage, s.MetadataOffset, s.Digest)
+			return first, fmt.Errorf("%s has %v at %d with %s, %s has %v at %d with %s", c.ready.Nodes[0].Name,
+				first.Lineage, first.MetadataOffset, first.Digest, n.Name, s.Lineage, s.MetadataOffset, s.Digest)
 		}
 	}
 	return first, nil

@@ -26,7 +26,8 @@ func (c *Cluster) ConsumerBytes() (sameRack, all float64) {
 		lines := bufio.NewScanner(response.Body)
 		for lines.Scan() {
 			series, text, _ := strings.Cut(lines.Text(), " ")
-			if value, err := strconv.ParseFloat(text, 64); err == nil && strings.HasPrefix(series, "skiff_broker_consumer_bytes_total{") {
+			value, err := strconv.ParseFloat(text, 64)
+			if err == nil && strings.HasPrefix(series, "skiff_broker_consumer_bytes_total{") {
 				if all += value; strings.Contains(series, "same_rack") {
 					sameRack += value
 				}

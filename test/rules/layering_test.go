@@ -245,7 +245,8 @@ func TestLayersNameNoPackageTwice(t *testing.T) {
 	}
 }
 
-// forbiddenImport returns why pkg may not import a package, or "" if it may. Paths of this module are given without its prefix.
+// forbiddenImport returns why pkg may not import a package, or "" if it may.
+// Paths of this module are given without its prefix.
 func forbiddenImport(pkg, imported string, inTest bool) string {
 	raftMayBeIn := []string{"quorum", "quorum/raftstore", "quorum/transport", "quorum/quorumtest"}
 	switch {
@@ -257,11 +258,13 @@ func forbiddenImport(pkg, imported string, inTest bool) string {
 		return "the quorum never calls a broker"
 	case under(imported, "cmd") && !under(pkg, "cmd") && pkg != "skifftest" && !under(pkg, "test"):
 		return "only commands, skifftest and test suites may import cmd"
-	case under(pkg, "cmd/app/inspect") && (under(imported, "github.com/spf13") || under(imported, "cmd/app/cli") || under(imported, "cmd/app/text/output")):
+	case under(pkg, "cmd/app/inspect") &&
+		(under(imported, "github.com/spf13") || under(imported, "cmd/app/cli") || under(imported, "cmd/app/text/output")):
 		return "inspect parses no flags and prints nothing"
 	case inTest:
 		return ""
-	case under(pkg, "brokerd") && pkg != "brokerd/brokerdtest" && under(imported, "quorum") && !under(imported, "quorum/client"):
+	case under(pkg, "brokerd") && pkg != "brokerd/brokerdtest" &&
+		under(imported, "quorum") && !under(imported, "quorum/client"):
 		return "brokers may use only quorum/client"
 	case pkg == "fsm" && imported == "internal/disk":
 		return "the fold does no I/O"
@@ -271,11 +274,13 @@ func forbiddenImport(pkg, imported string, inTest bool) string {
 	return ""
 }
 
-// TestTheThreeCuts checks that brokers and the quorum share only the client, that Raft stays in the quorum, and that the fold does no I/O.
+// TestTheThreeCuts checks that brokers and the quorum share only the client, that Raft stays in the quorum, and that
+// the fold does no I/O.
 func TestTheThreeCuts(t *testing.T) {
 	for _, p := range listPackages(t) {
 		for i, imported := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
-			if reason := forbiddenImport(p.layer(), strings.TrimPrefix(imported, module+"/"), i >= len(p.Imports)); reason != "" {
+			reason := forbiddenImport(p.layer(), strings.TrimPrefix(imported, module+"/"), i >= len(p.Imports))
+			if reason != "" {
 				t.Errorf("%s imports %s: %s", p.layer(), imported, reason)
 			}
 		}

@@ -95,7 +95,8 @@ func place(t *testing.T, dir, path string, line int, linter string) string {
 // reportedFindings counts what the linter reports.
 func reportedFindings(t *testing.T, linter, dir string) map[string]int {
 	t.Helper()
-	cmd := exec.Command(linter, "run", "--issues-exit-code=0", "--output.json.path=stdout", "--output.text.path=stderr", "./...")
+	cmd := exec.Command(linter, "run", "--issues-exit-code=0",
+		"--output.json.path=stdout", "--output.text.path=stderr", "./...")
 	cmd.Dir = dir
 	// The linter's cache is keyed by file content, so a shared cache would report paths from an earlier run.
 	cmd.Env = append(os.Environ(), "GOLANGCI_LINT_CACHE="+t.TempDir())

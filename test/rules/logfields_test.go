@@ -23,7 +23,8 @@ func wrongLogFields(file *ast.File) []string {
 			return true
 		}
 		method, ok := call.Fun.(*ast.SelectorExpr)
-		if !ok || !slices.Contains([]string{"Trace", "Debug", "Info", "Warn", "Error"}, method.Sel.Name) || !isLogger(method.X) {
+		if !ok || !slices.Contains([]string{"Trace", "Debug", "Info", "Warn", "Error"}, method.Sel.Name) ||
+			!isLogger(method.X) {
 			return true
 		}
 		for i := 1; i < len(call.Args); i += 2 {
@@ -51,7 +52,8 @@ func isLogger(x ast.Expr) bool {
 }
 
 func TestLogFieldsHaveUnderscores(t *testing.T) {
-	planted, err := parser.ParseFile(token.NewFileSet(), "planted.go", `package p; func f() { s.logger.Info("x", "good_one", 1, "bad-one", 2) }`, 0)
+	planted, err := parser.ParseFile(token.NewFileSet(), "planted.go",
+		`package p; func f() { s.logger.Info("x", "good_one", 1, "bad-one", 2) }`, 0)
 	if err != nil || !slices.Equal(wrongLogFields(planted), []string{`"bad-one"`}) {
 		t.Fatalf("a wrong field is not found: %v, %v", wrongLogFields(planted), err)
 	}

@@ -87,7 +87,8 @@ func TestCompileErrorFailsMakeWithoutShellFlags(t *testing.T) {
 		t.Skip("-short: runs make")
 	}
 	tools := t.TempDir()
-	if err := os.WriteFile(filepath.Join(tools, "go"), []byte("#!/bin/sh\n[ $1 != build ] || { echo syntax error; exit 1; }\n"), 0o700); err != nil {
+	if err := os.WriteFile(filepath.Join(tools, "go"),
+		[]byte("#!/bin/sh\n[ $1 != build ] || { echo syntax error; exit 1; }\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	out, err := exec.Command("make", "-C", root, "build", ".SHELLFLAGS=-c", "TOOLS="+tools).CombinedOutput()

@@ -17,7 +17,8 @@ import (
 var (
 	// namedTest matches a test, and the directory of its package if that precedes it with a dot.
 	namedTest = regexp.MustCompile(`(?:\b(?:brokerd|cmd|fsm|internal|quorum|test)(?:/\w+)*\.)?\bTest[A-Z]\w+`)
-	namedFile = regexp.MustCompile(`(?:^|[^\w/.-])((?:brokerd|cmd|fsm|internal|packaging|proto|quorum|skifftest|test)/[\w/.-]+\.(?:go|txt|proto|sh))\b`)
+	namedFile = regexp.MustCompile(
+		`(?:^|[^\w/.-])((?:brokerd|cmd|fsm|internal|packaging|proto|quorum|skifftest|test)/[\w/.-]+\.(?:go|txt|proto|sh))\b`)
 	// namedRecord matches a citation of a decision record. Decisions are headings in docs/internals/design.
 	namedRecord = regexp.MustCompile(`\bADRs?\b`)
 	// namedPage matches a path from the top of the tree, as in: "Two quorums" in docs/operate/recovery.md.
@@ -135,7 +136,8 @@ const (
 )
 
 // testedScenario matches a row with a number, a behaviour, and at least one script or test.
-var testedScenario = regexp.MustCompile("(?m)^\\| T(\\d+) \\| [^|\\s][^|\\n]*\\|[^|\\n]*\\.(?:txt|Test\\w+)`[^|\\n]*\\|$")
+var testedScenario = regexp.MustCompile(
+	"(?m)^\\| T(\\d+) \\| [^|\\s][^|\\n]*\\|[^|\\n]*\\.(?:txt|Test\\w+)`[^|\\n]*\\|$")
 
 // testedScenarios returns the number of rows that name a test, up to the first gap in their numbers.
 func testedScenarios(text string) (n int) {
@@ -213,14 +215,16 @@ func TestBrokenReferencesAreFound(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := readText(t, path)
-	got := slices.Concat(source{path, set, file}.missingReferences(map[string]bool{t.Name(): true}), brokenLinks(text, root+"/README.md"))
+	got := slices.Concat(source{path, set, file}.missingReferences(map[string]bool{t.Name(): true}),
+		brokenLinks(text, root+"/README.md"))
 	right := func(name string) bool {
 		return !strings.Contains(strings.ToLower(name), "gone") && !namedRecord.MatchString(name)
 	}
 	if len(got) != 10 || slices.ContainsFunc(got, right) {
 		t.Errorf("got %q, want the 10 references in %s to what is gone", got, path)
 	}
-	if got := missingCode("fsm."+t.Name()+" test/rules."+t.Name(), functionNames(parseSources(t))); !slices.Equal(got, []string{"fsm." + t.Name()}) {
+	if got := missingCode("fsm."+t.Name()+" test/rules."+t.Name(),
+		functionNames(parseSources(t))); !slices.Equal(got, []string{"fsm." + t.Name()}) {
 		t.Errorf("got %q, want the test of the wrong package", got)
 	}
 	if n := testedScenarios("| T1 | a | `a.txt` |\n| T2 | b | differs |\n| T3 | c | `c.txt` |"); n != 1 {
@@ -236,7 +240,8 @@ func unlinked(index, dir string, paths []string) []string {
 }
 
 func TestIndexesListEveryPage(t *testing.T) {
-	if got := unlinked("[a](x/a.md), x/b.md", "d", []string{"d/x/a.md", "d/x/b.md"}); !slices.Equal(got, []string{"d/x/b.md"}) {
+	got := unlinked("[a](x/a.md), x/b.md", "d", []string{"d/x/a.md", "d/x/b.md"})
+	if !slices.Equal(got, []string{"d/x/b.md"}) {
 		t.Fatalf("got %q, want the page without a link", got)
 	}
 	const dir = root + "/docs"

@@ -54,7 +54,8 @@ func parseSources(t *testing.T) []source {
 	}
 	var sources []source
 	set := token.NewFileSet()
-	for _, layer := range append([]string{"packaging/release", "packaging/test"}, layers...) { // packaging is a separate module
+	// packaging is a separate module
+	for _, layer := range append([]string{"packaging/release", "packaging/test"}, layers...) {
 		paths, err := filepath.Glob(filepath.Join(root, layer, "*.go"))
 		if err != nil || len(paths) == 0 {
 			t.Fatalf("package %s has no Go files: %v", layer, err)
@@ -84,7 +85,8 @@ func (s source) oversized() []string {
 	for _, declaration := range s.file.Decls {
 		lines := file.Line(declaration.End()) - file.Line(declaration.Pos()) + 1
 		if f, ok := declaration.(*ast.FuncDecl); ok && lines > functionLinesMax {
-			findings = append(findings, fmt.Sprintf("%s: %s has %d lines, the limit is %d", s.path, f.Name, lines, functionLinesMax))
+			findings = append(findings,
+				fmt.Sprintf("%s: %s has %d lines, the limit is %d", s.path, f.Name, lines, functionLinesMax))
 		}
 	}
 	return findings

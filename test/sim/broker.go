@@ -266,7 +266,8 @@ func (b *broker) register() {
 	}
 	b.talk.registering = true
 	req := &controllerv1.RegisterRequest{
-		ClusterId: b.s.empty.ClusterID(), BrokerId: b.id, IncarnationId: b.incarnation.Bytes(), PreviousBrokerEpoch: b.previousEpoch,
+		ClusterId: b.s.empty.ClusterID(), BrokerId: b.id,
+		IncarnationId: b.incarnation.Bytes(), PreviousBrokerEpoch: b.previousEpoch,
 		Directories:       b.usable(),
 		Listeners:         []*metadatav1.Listener{{Name: "PLAINTEXT", Host: b.name, Port: 9092}},
 		Features:          fsm.FeaturesProto(fsm.Supported()),
@@ -396,11 +397,16 @@ func (b *broker) stopCleanly() {
 		}
 	}
 	if n := b.ctrl; n != nil && epoch >= 0 {
-		req := &controllerv1.SessionRequest{BrokerId: b.id, BrokerEpoch: epoch, MetadataOffset: b.img.AppliedOffset(), WantFence: true, WantShutDown: true, Goodbye: true}
+		req := &controllerv1.SessionRequest{
+			BrokerId: b.id, BrokerEpoch: epoch, MetadataOffset: b.img.AppliedOffset(),
+			WantFence: true, WantShutDown: true, Goodbye: true,
+		}
 		l := b.linkTo(n)
 		ignore := func(*controllerv1.SessionResponse) {}
 		if b.s.rnd.IntN(2) == 0 { // another heartbeat is still in flight
-			before := &controllerv1.SessionRequest{BrokerId: b.id, BrokerEpoch: epoch, MetadataOffset: b.img.AppliedOffset(), WantShutDown: true}
+			before := &controllerv1.SessionRequest{
+				BrokerId: b.id, BrokerEpoch: epoch, MetadataOffset: b.img.AppliedOffset(), WantShutDown: true,
+			}
 			b.s.net.send(&b.proc, &n.proc, func() { n.heartbeat(l, before, ignore) })
 		}
 		b.s.net.send(&b.proc, &n.proc, func() { n.heartbeat(l, req, ignore) })

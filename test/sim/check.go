@@ -66,7 +66,9 @@ type checker struct {
 func newChecker(s *Sim, genesis *fsm.Image) *checker {
 	c := &checker{
 		s: s, head: genesis, backup: genesis, digests: map[int64]fsm.Digest{genesis.NextOffset(): genesis.Digest()},
-		topicNames: map[fsm.UUID]string{}, topics: map[string]fsm.UUID{}, parts: map[fsm.PartitionID]*partitionModel{}, requests: map[fsm.UUID]*requestState{}, settings: newSettings(genesis), registered: map[int32]bool{}, brokerDirs: map[int32][]fsm.UUID{},
+		topicNames: map[fsm.UUID]string{}, topics: map[string]fsm.UUID{}, parts: map[fsm.PartitionID]*partitionModel{},
+		requests: map[fsm.UUID]*requestState{}, settings: newSettings(genesis),
+		registered: map[int32]bool{}, brokerDirs: map[int32][]fsm.UUID{},
 		active: map[int32]bool{}, stopping: map[int32]bool{}, drained: map[int32]bool{},
 	}
 	return c
@@ -92,7 +94,8 @@ func (c *checker) folded(n *node, before *fsm.Image, e *logEntry, res fsm.Result
 		c.s.fail(19, "%s: an entry of another lineage took effect", n.name)
 		return
 	case before.EpochBase()+int64(e.term) != res.Image.ControllerEpoch():
-		c.s.fail(21, "%s: an entry of term %d took effect under the claim of controller epoch %d", n.name, e.term, res.Image.ControllerEpoch())
+		c.s.fail(21, "%s: an entry of term %d took effect under the claim of controller epoch %d",
+			n.name, e.term, res.Image.ControllerEpoch())
 		return
 	}
 	c.grew(n.name, before, res.Image)
@@ -108,8 +111,10 @@ func (c *checker) folded(n *node, before *fsm.Image, e *logEntry, res fsm.Result
 
 // grew checks that the offset and epoch of an image never decrease (I6).
 func (c *checker) grew(who string, before, after *fsm.Image) {
-	if before.Lineage().ID != after.Lineage().ID || after.NextOffset() < before.NextOffset() || after.ControllerEpoch() < before.ControllerEpoch() {
-		c.s.fail(6, "%s: invalid transition from %s %d (controller epoch %d) to %s %d (controller epoch %d)", who, before.Lineage().ID, before.NextOffset(),
+	if before.Lineage().ID != after.Lineage().ID || after.NextOffset() < before.NextOffset() ||
+		after.ControllerEpoch() < before.ControllerEpoch() {
+		c.s.fail(6, "%s: invalid transition from %s %d (controller epoch %d) to %s %d (controller epoch %d)",
+			who, before.Lineage().ID, before.NextOffset(),
 			before.ControllerEpoch(), after.Lineage().ID, after.NextOffset(), after.ControllerEpoch())
 	}
 }
@@ -128,7 +133,8 @@ func (c *checker) same(who string, img *fsm.Image) {
 func (c *checker) followed(b *broker, before *fsm.Image, e *fed, res fsm.Result) {
 	switch {
 	case res.Outcome != fsm.Applied:
-		c.s.fail(1, "%s cannot apply the entry at metadata offset %d: %s, %v, %v", b.name, e.first, res.Outcome, res.Mismatch, res.Err)
+		c.s.fail(1, "%s cannot apply the entry at metadata offset %d: %s, %v, %v",
+			b.name, e.first, res.Outcome, res.Mismatch, res.Err)
 	case res.Alarm != nil:
 		c.s.fail(1, "%s: the image differs from the one that the controller used for this entry: %v", b.name, res.Alarm)
 	default:
@@ -145,7 +151,8 @@ func (c *checker) advance(n *node, env *metadatav1.Envelope, res fsm.Result) {
 	c.head = res.Image
 	c.effective++
 	c.s.stats.entries++
-	c.s.tracef("%s applies metadata offsets %d to %d: %s", n.name, res.FirstOffset, res.Image.AppliedOffset(), describeEntry(env))
+	c.s.tracef("%s applies metadata offsets %d to %d: %s",
+		n.name, res.FirstOffset, res.Image.AppliedOffset(), describeEntry(env))
 	if err := leveltest.Check(env, c.head.Level()); err != nil {
 		c.s.fail(3, "the entry at metadata offset %d: %v", res.FirstOffset, err)
 		return
@@ -186,7 +193,8 @@ func (c *checker) batch(b *metadatav1.Batch) {
 // noteActive tracks which brokers are active.
 func (c *checker) noteActive(r *metadatav1.Record) {
 	if b := r.GetRegisterBroker(); b != nil {
-		c.active[b.GetBrokerId()], c.stopping[b.GetBrokerId()] = !b.GetFenced() && !b.GetInControlledShutdown(), b.GetInControlledShutdown()
+		c.active[b.GetBrokerId()], c.stopping[b.GetBrokerId()] = !b.GetFenced() &&
+			!b.GetInControlledShutdown(), b.GetInControlledShutdown()
 	}
 	if ch := r.GetBrokerRegistrationChange(); ch != nil {
 		id := ch.GetBrokerId()
@@ -250,7 +258,8 @@ func (c *checker) record(r *metadatav1.Record, b *metadatav1.Batch) {
 func (c *checker) compare(d *fsm.Delta) {
 	for _, b := range d.Brokers {
 		if b.New != nil && !slices.Equal(b.New.Directories, c.brokerDirs[b.ID]) {
-			c.s.fail(7, "broker %d has directories %v in the image, in the records %v", b.ID, b.New.Directories, c.brokerDirs[b.ID])
+			c.s.fail(7, "broker %d has directories %v in the image, in the records %v",
+				b.ID, b.New.Directories, c.brokerDirs[b.ID])
 		}
 	}
 	for _, topic := range d.Topics {
@@ -261,7 +270,8 @@ func (c *checker) compare(d *fsm.Delta) {
 			case (p == nil) != (t == nil):
 				c.s.fail(11, "%s: in the image %v, in the records %v", c.name(id), p, t)
 			case p == nil:
-			case p.Leader != t.leader || p.LeaderEpoch != t.leaderEpoch || p.PartitionEpoch != t.partitionEpoch || !slices.Equal(p.ISR, t.isr) || !t.placedAs(p):
+			case p.Leader != t.leader || p.LeaderEpoch != t.leaderEpoch ||
+				p.PartitionEpoch != t.partitionEpoch || !slices.Equal(p.ISR, t.isr) || !t.placedAs(p):
 				c.s.fail(9, "%s: the image has %+v, the records say %s", c.name(id), *p, t)
 			}
 		}

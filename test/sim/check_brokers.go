@@ -24,7 +24,8 @@ func (c *checker) stepped(n *node) {
 	case st.InFlight > c.s.opt.Depth:
 		c.s.fail(20, "%s has %d entries in flight, %d are allowed", n.name, st.InFlight, c.s.opt.Depth)
 	case st.Phase == active.Open && n.img.ClaimOffset() > st.ClaimOffset:
-		c.s.fail(21, "%s decides under the claim at offset %d, but has applied the claim at offset %d", n.name, st.ClaimOffset, n.img.ClaimOffset())
+		c.s.fail(21, "%s decides under the claim at offset %d, but has applied the claim at offset %d",
+			n.name, st.ClaimOffset, n.img.ClaimOffset())
 	}
 }
 
@@ -40,7 +41,8 @@ func (c *checker) proposed(n *node, e active.Propose, env *metadatav1.Envelope) 
 		for _, id := range fencedBy(b) {
 			silent := time.Duration(c.s.agenda.now - max(n.heard[id], n.openedAt))
 			if silent < c.s.opt.Session {
-				c.s.fail(7, "%s fenced broker %d after %s without a heartbeat, but the session timeout is %s", n.name, id, silent, c.s.opt.Session)
+				c.s.fail(7, "%s fenced broker %d after %s without a heartbeat, but the session timeout is %s",
+					n.name, id, silent, c.s.opt.Session)
 			}
 		}
 	}
@@ -88,7 +90,8 @@ func (c *checker) saidGoodbye(n *node, id int32, epoch int64) {
 	c.s.agenda.after(fencingSlack, &n.proc, func() {
 		reg, ok := n.img.Broker(id)
 		st := n.core.Status()
-		lasted := n.life == life && st.Counts.Claims == claims && st.Phase == active.Open && st.InFlight == 0 && st.Queued == 0
+		lasted := n.life == life && st.Counts.Claims == claims &&
+			st.Phase == active.Open && st.InFlight == 0 && st.Queued == 0
 		if lasted && ok && reg.Epoch == epoch && !reg.Fenced && n == c.s.raft.leader {
 			c.s.fail(7, "broker %d sent its final heartbeat to %s, but is still in service %s later", id, n.name, fencingSlack)
 		}
@@ -146,7 +149,10 @@ type deltaImage struct {
 }
 
 func newDeltaImage() *deltaImage {
-	return &deltaImage{partitions: map[fsm.PartitionID]fsm.Partition{}, brokers: map[int32]fsm.Broker{}, topics: map[fsm.UUID]string{}, configs: map[fsm.ConfigResource][]fsm.ConfigEntry{}}
+	return &deltaImage{
+		partitions: map[fsm.PartitionID]fsm.Partition{}, brokers: map[int32]fsm.Broker{},
+		topics: map[fsm.UUID]string{}, configs: map[fsm.ConfigResource][]fsm.ConfigEntry{},
+	}
 }
 
 // fold applies a delta. Changed configs are read from img, because the delta only names them.
@@ -179,7 +185,8 @@ func (s *deltaImage) differs(img *fsm.Image) string {
 	}
 	for id, was := range s.partitions {
 		p, ok := img.Partition(id)
-		if !ok || p.Leader != was.Leader || p.LeaderEpoch != was.LeaderEpoch || p.PartitionEpoch != was.PartitionEpoch || !slices.Equal(p.ISR, was.ISR) || !slices.Equal(p.Replicas, was.Replicas) {
+		if !ok || p.Leader != was.Leader || p.LeaderEpoch != was.LeaderEpoch || p.PartitionEpoch != was.PartitionEpoch ||
+			!slices.Equal(p.ISR, was.ISR) || !slices.Equal(p.Replicas, was.Replicas) {
 			return "partition " + id.Topic.String()
 		}
 	}
@@ -190,7 +197,8 @@ func (s *deltaImage) differs(img *fsm.Image) string {
 		}
 	}
 	for r, was := range s.configs {
-		if _, ok := img.TopicByName(r.Name); (ok || r.Type != metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC) && !slices.Equal(img.Configs(r), was) {
+		_, ok := img.TopicByName(r.Name)
+		if (ok || r.Type != metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC) && !slices.Equal(img.Configs(r), was) {
 			return "configs"
 		}
 	}
@@ -208,13 +216,16 @@ func (c *checker) heardOf(b *broker, d *fsm.Delta) {
 		return
 	}
 	if where := b.fromDeltas.differs(b.img); where != "" {
-		c.s.fail(5, "%s at metadata offset %d: the state built from deltas differs from the image: %s", b.name, b.img.AppliedOffset(), where)
+		c.s.fail(5, "%s at metadata offset %d: the state built from deltas differs from the image: %s",
+			b.name, b.img.AppliedOffset(), where)
 	}
 }
 
-// alterPartitions decides ISR proposals, and checks that no accepted one has an old epoch (I19). Such a proposal loses a
-// record in too few runs.
-func (s *Sim) alterPartitions(img *fsm.Image, env *controller.Env, req *controllerv1.AlterPartitionsRequest) controller.Decision[*controllerv1.AlterPartitionsResponse] {
+// alterPartitions decides ISR proposals, and checks that no accepted one has an old epoch (I19). Such a proposal loses
+// a record in too few runs.
+func (s *Sim) alterPartitions(
+	img *fsm.Image, env *controller.Env, req *controllerv1.AlterPartitionsRequest,
+) controller.Decision[*controllerv1.AlterPartitionsResponse] {
 	d := s.plant.alterPartitions(img, env, req)
 	restarted := func(m *controllerv1.ISRMember) bool {
 		b, ok := img.Broker(m.GetBrokerId())
@@ -224,8 +235,10 @@ func (s *Sim) alterPartitions(img *fsm.Image, env *controller.Env, req *controll
 		item := req.GetPartitions()[i]
 		id := fsm.PartitionID{Topic: fsm.UUID(item.GetTopicId()), Partition: item.GetPartitionId()}
 		p, _ := img.Partition(id)
-		if result.GetError() == nil && (item.GetPartitionEpoch() != p.PartitionEpoch || slices.ContainsFunc(item.GetNewIsr(), restarted)) {
-			s.fail(19, "%s accepted a proposal of broker %d with an old partition epoch or broker epoch", s.check.name(id), req.GetBrokerId())
+		if result.GetError() == nil &&
+			(item.GetPartitionEpoch() != p.PartitionEpoch || slices.ContainsFunc(item.GetNewIsr(), restarted)) {
+			s.fail(19, "%s accepted a proposal of broker %d with an old partition epoch or broker epoch",
+				s.check.name(id), req.GetBrokerId())
 		}
 	}
 	return d

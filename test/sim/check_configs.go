@@ -86,7 +86,9 @@ func (s *settings) at(next int64) configs {
 // value returns the effective value for a topic on a broker. Broker 0 means the controller. The key must have the same
 // name for topics and brokers.
 func (c configs) value(topic string, broker int32, key, static string) string {
-	for _, r := range []fsm.ConfigResource{fsm.TopicResource(topic), fsm.BrokerResource(strconv.Itoa(int(broker))), fsm.BrokerResource(clusterConfigs)} {
+	for _, r := range []fsm.ConfigResource{
+		fsm.TopicResource(topic), fsm.BrokerResource(strconv.Itoa(int(broker))), fsm.BrokerResource(clusterConfigs),
+	} {
 		if v, ok := c[r][key]; ok {
 			return v
 		}
@@ -124,7 +126,8 @@ func (c *checker) configured(who string, img *fsm.Image) {
 			has[e.Key] = e.Value
 		}
 		if !maps.Equal(has, want[r]) {
-			c.s.fail(1, "%s at metadata offset %d has configs %v of %s; the records say %v", who, img.AppliedOffset(), has, r, want[r])
+			c.s.fail(1, "%s at metadata offset %d has configs %v of %s; the records say %v",
+				who, img.AppliedOffset(), has, r, want[r])
 		}
 	}
 }

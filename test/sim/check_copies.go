@@ -14,8 +14,8 @@ import (
 // This file checks I24: an acknowledged record is never removed from the last replica that has it.
 //
 // Unlike I17, it still applies after all in-sync replicas have lost data. An election or a reassignment may give up a
-// record only in the cases that docs/operate/troubleshooting.md names under "After a power failure". The replica that cuts off the
-// last copy must then keep it in stray/.
+// record only in the cases that docs/operate/troubleshooting.md names under "After a power failure". The replica that
+// cuts off the last copy must then keep it in stray/.
 
 // reportWait is how long an election must wait for the log of an active broker.
 const reportWait = 5 * time.Second
@@ -116,7 +116,8 @@ func (c *checker) droppedReplicas(id fsm.PartitionID, was, t *partitionModel, dr
 	for _, r := range t.owed(func(r at) bool { return len(c.holders(t.replicas, id, r)) == 0 }) {
 		t.acked[r] = true
 		if has := kept(c.holders(dropped, id, r), was.counts); len(has) > 0 && !enough && !c.settings.now.unclean(topic) {
-			c.s.fail(24, "%s dropped brokers %v, which have the last copies of the record at offset %d: %s; was %s", c.name(id), has, r.offset, t, was)
+			c.s.fail(24, "%s dropped brokers %v, which have the last copies of the record at offset %d: %s; was %s",
+				c.name(id), has, r.offset, t, was)
 			return
 		}
 	}
@@ -137,7 +138,8 @@ func (c *checker) elected(id fsm.PartitionID, was, t *partitionModel) {
 		t.acked[r] = true
 		for _, broker := range c.holders(t.replicas, id, r) {
 			if !unclean && !c.mayBePassedOver(id, was, t.leader, broker) {
-				c.s.fail(24, "%s elected broker %d without the record at offset %d, which broker %d has; was %s", c.name(id), t.leader, r.offset, broker, was)
+				c.s.fail(24, "%s elected broker %d without the record at offset %d, which broker %d has; was %s",
+					c.name(id), t.leader, r.offset, broker, was)
 				return
 			}
 		}
@@ -220,7 +222,8 @@ func (c *checker) tails(h *hosted) map[at]bool {
 // auditCopies checks at the end that the leader has every acknowledged record that was not given up.
 func (c *checker) auditCopies(id fsm.PartitionID, t *partitionModel) {
 	for _, r := range t.owed(func(r at) bool { return !c.holds(t.leader, id, r) }) {
-		c.s.fail(24, "in the end %s lacks the acknowledged record at offset %d, which no decision gave up", c.name(id), r.offset)
+		c.s.fail(24, "in the end %s lacks the acknowledged record at offset %d, which no decision gave up",
+			c.name(id), r.offset)
 	}
 	for r := range t.acked {
 		if r.offset >= t.deleted && !c.holds(t.leader, id, r) {

@@ -81,9 +81,11 @@ func (c *checker) placesServed(id fsm.PartitionID, was, t *partitionModel, b *me
 	}
 	for _, broker := range minus(was.isr, t.isr) {
 		dir, all := was.dirOf(broker), c.brokerDirs[broker]
-		touched := c.hasFailed(broker, dir) || !slices.ContainsFunc(all, func(d fsm.UUID) bool { return !c.hasFailed(broker, d) })
+		touched := c.hasFailed(broker, dir) ||
+			!slices.ContainsFunc(all, func(d fsm.UUID) bool { return !c.hasFailed(broker, d) })
 		if !touched && len(t.isr) > 0 && !t.recovering {
-			c.s.fail(7, "%s lost broker %d in a directory failure, but the replica is in another directory, %s: %s", c.name(id), broker, dir, was)
+			c.s.fail(7, "%s lost broker %d in a directory failure, but the replica is in another directory, %s: %s",
+				c.name(id), broker, dir, was)
 		}
 	}
 }
@@ -103,7 +105,8 @@ func (c *checker) misplaced(id fsm.PartitionID, t *partitionModel) int32 {
 func (c *checker) watchDirectories(n *node) {
 	for _, b := range c.s.brokers {
 		reg, ok := n.img.Broker(b.id)
-		talks := ok && b.up && !b.frozen && reg.IncarnationID == b.incarnation && reg.Epoch == b.life.Epoch && b.ctrl == n && c.s.net.reaches(&b.proc, &n.proc)
+		talks := ok && b.up && !b.frozen && reg.IncarnationID == b.incarnation &&
+			reg.Epoch == b.life.Epoch && b.ctrl == n && c.s.net.reaches(&b.proc, &n.proc)
 		missing := talks && slices.ContainsFunc(b.dirs, func(d *logDir) bool { return d.failed && slices.Contains(reg.Directories, d.id) })
 		if b.unheard++; !missing {
 			b.unheard = 0

@@ -28,11 +28,12 @@ func (c *coordinator) checkMembers() {
 	if c.h.topic != fsm.OffsetsTopic || c.h.id.Partition != group.PartitionOf(membersGroup, internalPartitions) {
 		return
 	}
-	c.submit(&kmsg.ConsumerGroupDescribeRequest{Version: 1, Groups: []string{membersGroup}}, 0, func(resp kmsg.Response, _ error) {
-		if described, ok := resp.(*kmsg.ConsumerGroupDescribeResponse); ok {
-			c.h.b.s.txns.described(c, described.Groups[0])
-		}
-	})
+	c.submit(&kmsg.ConsumerGroupDescribeRequest{Version: 1, Groups: []string{membersGroup}},
+		0, func(resp kmsg.Response, _ error) {
+			if described, ok := resp.(*kmsg.ConsumerGroupDescribeResponse); ok {
+				c.h.b.s.txns.described(c, described.Groups[0])
+			}
+		})
 }
 
 func (c *txnChecker) described(by *coordinator, g kmsg.ConsumerGroupDescribeResponseGroup) {
@@ -42,7 +43,8 @@ func (c *txnChecker) described(by *coordinator, g kmsg.ConsumerGroupDescribeResp
 	owners := map[fsm.PartitionID]string{}
 	for _, m := range g.Members {
 		if m.MemberEpoch > g.AssignmentEpoch || g.AssignmentEpoch > g.Epoch {
-			c.fail(31, "%s has member %s in epoch %d, target epoch %d and group epoch %d", by.h, m.MemberID, m.MemberEpoch, g.AssignmentEpoch, g.Epoch)
+			c.fail(31, "%s has member %s in epoch %d, target epoch %d and group epoch %d",
+				by.h, m.MemberID, m.MemberEpoch, g.AssignmentEpoch, g.Epoch)
 		}
 		for _, t := range m.Assignment.TopicPartitions {
 			for _, number := range t.Partitions {
@@ -76,13 +78,16 @@ func (c *txnChecker) auditMembers() {
 	g, clients := c.members.group, c.members.clients
 	for _, m := range clients {
 		if !c.members.has(m) || m.epoch != g.Epoch || g.State != "Stable" || len(g.Members) != len(clients) {
-			c.fail(31, "in the end %s is in epoch %d, and its group is %s in epoch %d with %d members", m.id, m.epoch, g.State, g.Epoch, len(g.Members))
+			c.fail(31, "in the end %s is in epoch %d, and its group is %s in epoch %d with %d members",
+				m.id, m.epoch, g.State, g.Epoch, len(g.Members))
 		}
 	}
 	for _, id := range sortedKeys(c.s.check.parts) {
 		topic := c.s.check.topicNames[id.Topic]
-		wanted := strings.HasPrefix(topic, "data") && slices.ContainsFunc(clients, func(m *member) bool { return m.subscribes(topic) })
-		if owners := kept(clients, func(m *member) bool { return slices.Contains(m.owned, id) }); wanted != (len(owners) == 1) {
+		wanted := strings.HasPrefix(topic, "data") &&
+			slices.ContainsFunc(clients, func(m *member) bool { return m.subscribes(topic) })
+		owners := kept(clients, func(m *member) bool { return slices.Contains(m.owned, id) })
+		if wanted != (len(owners) == 1) {
 			c.fail(31, "in the end %s has %d consumers; subscribed: %t", c.s.check.name(id), len(owners), wanted)
 		}
 	}

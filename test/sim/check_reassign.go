@@ -41,7 +41,8 @@ func (t *partitionModel) place(p *metadatav1.PartitionChange) {
 
 // placedAs reports whether p matches the model.
 func (t *partitionModel) placedAs(p *fsm.Partition) bool {
-	return slices.Equal(p.Replicas, t.replicas) && slices.Equal(p.Adding, t.adding) && slices.Equal(p.Removing, t.removing) &&
+	return slices.Equal(p.Replicas, t.replicas) &&
+		slices.Equal(p.Adding, t.adding) && slices.Equal(p.Removing, t.removing) &&
 		slices.Equal(p.ELR, t.elr) && slices.Equal(p.LastKnownELR, t.lastKnown) &&
 		p.Recovering == t.recovering && slices.Equal(p.Directories, t.dirs)
 }
@@ -94,7 +95,8 @@ func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *partitionModel) {
 	lastKnown := len(was.isr) == 0 && len(was.elr) <= 1 && slices.Equal(t.replicas, []int32{t.leader})
 	longest := len(was.isr)+len(was.elr) == 0 && c.hasLongestLog(id, was, t.leader)
 	// A log that extends a complete one does not wait for ever. It must lose nothing.
-	extendsComplete := c.s.opt.Durable && len(was.isr) == 0 && time.Duration(c.s.agenda.now-was.leaderlessSince) >= completeWait
+	extendsComplete := c.s.opt.Durable && len(was.isr) == 0 &&
+		time.Duration(c.s.agenda.now-was.leaderlessSince) >= completeWait
 	if !lastKnown && !longest && !extendsComplete && !c.allowsLoss(id.Topic) {
 		c.s.fail(17, "%s: broker %d was elected uncleanly, which is not allowed: %s", c.name(id), t.leader, was)
 	}
@@ -111,7 +113,8 @@ func (c *checker) moves(id fsm.PartitionID, was, t *partitionModel, asked bool) 
 	switch {
 	case t.leader >= 0 && !slices.Contains(t.replicas, t.leader):
 		c.s.fail(8, "%s is led by broker %d, which is not a replica: %s", c.name(id), t.leader, t)
-	case t.moving() && !slices.Contains(was.isr, t.leader) && slices.Equal(t.isr, []int32{t.leader}): // the next change ends the move
+	// The next change ends the move.
+	case t.moving() && !slices.Contains(was.isr, t.leader) && slices.Equal(t.isr, []int32{t.leader}):
 	case t.moving() && !t.recovering && aim{t.replicas, t.isr, t.adding, t.removing}.complete(minISR):
 		c.s.fail(8, "%s has reached its target replicas, but the reassignment has not completed: %s", c.name(id), t)
 	case !was.moving() || asked: // move.plan has checked this request

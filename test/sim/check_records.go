@@ -8,7 +8,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// partitionModel is the model of one partition: its committed metadata, and every record that was acknowledged or consumed.
+// partitionModel is the model of one partition: its committed metadata, and every record that was acknowledged or
+// consumed.
 type partitionModel struct {
 	replicas, isr                       []int32
 	leader, leaderEpoch, partitionEpoch int32
@@ -31,9 +32,11 @@ type partitionModel struct {
 
 func newPartitionModel(p *metadatav1.Partition) *partitionModel {
 	return &partitionModel{
-		replicas: p.GetReplicas(), isr: p.GetIsr(), leader: p.GetLeader(), placement: placement{dirs: uuids(p.GetDirectories())},
-		isrAt: map[int32][]int32{0: p.GetIsr()}, factorAt: map[int32]int{0: len(p.GetReplicas())}, leaderAt: map[int32]int32{0: p.GetLeader()},
-		offsets: map[uint64]int64{}, damaged: map[int32]bool{},
+		replicas: p.GetReplicas(), isr: p.GetIsr(), leader: p.GetLeader(),
+		placement: placement{dirs: uuids(p.GetDirectories())},
+		isrAt:     map[int32][]int32{0: p.GetIsr()}, factorAt: map[int32]int{0: len(p.GetReplicas())},
+		leaderAt: map[int32]int32{0: p.GetLeader()},
+		offsets:  map[uint64]int64{}, damaged: map[int32]bool{},
 		copies: copies{acked: map[at]bool{}, reports: map[int32]inventoryKey{}},
 	}
 }
@@ -103,7 +106,8 @@ func (c *checker) changedISR(id fsm.PartitionID, t *partitionModel, joined []int
 		shadow := c.shadow(broker, id)
 		for offset, value := range t.promised {
 			if value != 0 && !t.safe(shadow, int64(offset)) {
-				c.s.fail(17, "broker %d joined the ISR of %s without the record at %d; its log ends at %d", broker, c.name(id), offset, len(shadow))
+				c.s.fail(17, "broker %d joined the ISR of %s without the record at %d; its log ends at %d",
+					broker, c.name(id), offset, len(shadow))
 				return
 			}
 		}
@@ -156,7 +160,8 @@ func (c *checker) powerLost(b *broker, id fsm.PartitionID, d *disk) {
 		t.damaged[b.id] = true
 		c.excuse(t)
 	case !t.excused && !t.holdsAll(d.records()):
-		c.s.fail(24, "%s lost acknowledged records of %s in a power cut, although flush.messages=1; its log ends at %d", b.name, c.name(id), end)
+		c.s.fail(24, "%s lost acknowledged records of %s in a power cut, although flush.messages=1; its log ends at %d",
+			b.name, c.name(id), end)
 	}
 }
 
@@ -278,7 +283,8 @@ func (c *checker) partition(h *hosted) {
 		return
 	}
 	if h.highEpoch == st.LeaderEpoch && st.Leader && st.High > h.high && !st.EnoughInSync {
-		c.s.fail(13, "%s: high watermark rose from %d to %d with ISR %v, fewer than min.insync.replicas", h, h.high, st.High, st.ISR)
+		c.s.fail(13, "%s: high watermark rose from %d to %d with ISR %v, fewer than min.insync.replicas",
+			h, h.high, st.High, st.ISR)
 		return
 	}
 	h.high, h.highEpoch = st.High, st.LeaderEpoch
@@ -304,7 +310,8 @@ func (c *checker) leader(h *hosted, t *partitionModel, st replica.DriverState) {
 	}
 	for _, id := range t.isr {
 		if id != h.b.id && !t.damaged[id] && int64(len(c.shadow(id, h.id))) < st.High {
-			c.s.fail(12, "%s has high watermark %d; broker %d of ISR %v ends at %d", h, st.High, id, t.isr, len(c.shadow(id, h.id)))
+			c.s.fail(12, "%s has high watermark %d; broker %d of ISR %v ends at %d",
+				h, st.High, id, t.isr, len(c.shadow(id, h.id)))
 			return
 		}
 	}
@@ -313,7 +320,8 @@ func (c *checker) leader(h *hosted, t *partitionModel, st replica.DriverState) {
 // appended checks that only one broker appends in each leader epoch (I14).
 func (c *checker) appended(h *hosted, a replica.Appended) {
 	if t := c.parts[h.id]; t != nil && t.leaderAt[a.LeaderEpoch] != h.b.id {
-		c.s.fail(14, "%s appended in leader epoch %d, which belongs to broker %d", h, a.LeaderEpoch, t.leaderAt[a.LeaderEpoch])
+		c.s.fail(14, "%s appended in leader epoch %d, which belongs to broker %d",
+			h, a.LeaderEpoch, t.leaderAt[a.LeaderEpoch])
 	}
 }
 
@@ -369,7 +377,8 @@ func (c *checker) promise(id fsm.PartitionID, t *partitionModel, offset int64, v
 	t.promised[offset], t.offsets[value] = value, offset
 	for _, broker := range t.isr {
 		if !t.damaged[broker] && !t.safe(c.shadow(broker, id), offset) {
-			c.s.fail(13, "%s: a client saw record %d at offset %d, but broker %d of ISR %v does not have it", c.name(id), value, offset, broker, t.isr)
+			c.s.fail(13, "%s: a client saw record %d at offset %d, but broker %d of ISR %v does not have it",
+				c.name(id), value, offset, broker, t.isr)
 			return
 		}
 	}

@@ -19,7 +19,8 @@ func (s *Sim) unhealthyReason() string {
 	}
 	for _, n := range s.nodes {
 		if n.img.NextOffset() != s.check.head.NextOffset() {
-			return fmt.Sprintf("%s is at metadata offset %d, others are at %d", n.name, n.img.AppliedOffset(), s.check.head.AppliedOffset())
+			return fmt.Sprintf("%s is at metadata offset %d, others are at %d",
+				n.name, n.img.AppliedOffset(), s.check.head.AppliedOffset())
 		}
 	}
 	for _, b := range s.brokers {
@@ -27,7 +28,8 @@ func (s *Sim) unhealthyReason() string {
 			return fmt.Sprintf("%s is %s", b.name, b.life.State)
 		}
 		if b.img.NextOffset() != s.check.head.NextOffset() {
-			return fmt.Sprintf("%s is at metadata offset %d, others are at %d", b.name, b.img.AppliedOffset(), s.check.head.AppliedOffset())
+			return fmt.Sprintf("%s is at metadata offset %d, others are at %d",
+				b.name, b.img.AppliedOffset(), s.check.head.AppliedOffset())
 		}
 	}
 	for _, id := range sortedKeys(s.check.parts) {
@@ -36,7 +38,8 @@ func (s *Sim) unhealthyReason() string {
 			return fmt.Sprintf("%s has %s", s.check.name(id), t)
 		}
 		if broker := s.check.misplaced(id, t); broker > 0 {
-			return fmt.Sprintf("the replica of %s on broker %d is not in its assigned directory: %s", s.check.name(id), broker, t)
+			return fmt.Sprintf("the replica of %s on broker %d is not in its assigned directory: %s",
+				s.check.name(id), broker, t)
 		}
 	}
 	return ""
@@ -55,7 +58,8 @@ func (s *Sim) audit() {
 		for _, broker := range t.replicas {
 			shadow := s.check.shadow(broker, id)
 			if len(shadow) != len(first) || !contains(shadow, first) {
-				s.fail(17, "in the end the logs of %s on brokers %d and %d differ: %d and %d records", s.check.name(id), t.replicas[0], broker, len(first), len(shadow))
+				s.fail(17, "in the end the logs of %s on brokers %d and %d differ: %d and %d records",
+					s.check.name(id), t.replicas[0], broker, len(first), len(shadow))
 				return
 			}
 		}
@@ -66,13 +70,15 @@ func (s *Sim) audit() {
 			}
 		}
 		if h := s.brokerByID(t.leader).replicas[id]; h == nil || h.solo.State().High != int64(len(first)) {
-			s.fail(12, "after recovery, the high watermark of %s differs from its log end offset %d", s.check.name(id), len(first))
+			s.fail(12, "after recovery, the high watermark of %s differs from its log end offset %d",
+				s.check.name(id), len(first))
 			return
 		}
 	}
 }
 
-// topicCreator creates a topic for the producers and consumers. It retries, and creates the topic again after a deletion.
+// topicCreator creates a topic for the producers and consumers.
+// It retries, and creates the topic again after a deletion.
 type topicCreator struct {
 	proc
 	s     *Sim

@@ -66,8 +66,8 @@ func (c *checker) look(fate *requestState) {
 	}
 }
 
-// tookEffect records that a request takes effect. This is a violation if its response was "not done" (I21). Call it before
-// the records are applied, and the returned function afterwards.
+// tookEffect records that a request takes effect. This is a violation if its response was "not done" (I21). Call it
+// before the records are applied, and the returned function afterwards.
 func (c *checker) tookEffect(b *metadatav1.Batch) (after func()) {
 	nothing := func() {}
 	id, err := fsm.UUIDFromBytes(b.GetRequestId())
@@ -98,7 +98,8 @@ func (c *checker) tookEffect(b *metadatav1.Batch) (after func()) {
 // answeredOp checks that a response was correct in some state between the request and the response (I21).
 func (c *checker) answeredOp(n *node, id fsm.UUID, out active.Outcome) {
 	fate := c.requests[id]
-	if fate == nil || errors.Is(out.Err, errPatience) || active.IsRefused(out.Err, controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN) {
+	if fate == nil || errors.Is(out.Err, errPatience) ||
+		active.IsRefused(out.Err, controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN) {
 		return
 	}
 	if out.Err != nil {
@@ -109,7 +110,8 @@ func (c *checker) answeredOp(n *node, id fsm.UUID, out active.Outcome) {
 	if answer == "" || fate.due[answer] {
 		return
 	}
-	c.s.fail(21, "%s responded to %T with %q, but the model allows only %q", n.name, fate.what, answer, slices.Sorted(maps.Keys(fate.due)))
+	c.s.fail(21, "%s responded to %T with %q, but the model allows only %q",
+		n.name, fate.what, answer, slices.Sorted(maps.Keys(fate.due)))
 }
 
 // notDone checks a response that says the request had no effect.

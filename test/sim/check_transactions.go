@@ -156,7 +156,8 @@ func (c *txnChecker) ended(t *transaction, o outcome, where string) {
 	case t.outcome != undecided && t.outcome != o:
 		c.fail(28, "the transaction of %v is torn: it was %v, but %s has it %v", t, t.outcome, where, o)
 	case o == committed && !t.mayCommit:
-		c.fail(28, "the transaction of %v is committed in %s, but its producer has not asked for that with a valid epoch", t, where)
+		c.fail(28, "the transaction of %v is committed in %s, but its producer has not asked for that with a valid epoch",
+			t, where)
 	}
 	t.outcome = o
 }
@@ -170,7 +171,8 @@ func (c *txnChecker) decided(h *hosted, d txnstate.Decision) {
 	records := c.log(h).records
 	if d.PrepareOffset >= int64(len(records)) {
 		c.fail(26, "%s sends the markers %+v, but its high watermark is %d", h, d, len(records))
-	} else if v := records[d.PrepareOffset].state; v == nil || v.State != want || v.ProducerID != d.ProducerID || v.ProducerEpoch != d.ProducerEpoch {
+	} else if v := records[d.PrepareOffset].state; v == nil || v.State != want ||
+		v.ProducerID != d.ProducerID || v.ProducerEpoch != d.ProducerEpoch {
 		c.fail(26, "%s sends the markers %+v for the record %+v", h, d, v)
 	}
 }
@@ -225,7 +227,8 @@ func (c *txnChecker) add(h *hosted, batch recordbatch.Header, from recordbatch.R
 		if err := r.state.ReadFrom(from.Value); err != nil {
 			c.fail(26, "%s has a malformed record at %d: %v", h, r.offset, err)
 		}
-		c.s.tracef("%s has a state at %d: producer {%d %d} %v", h, r.offset, r.state.ProducerID, r.state.ProducerEpoch, r.state.State)
+		c.s.tracef("%s has a state at %d: producer {%d %d} %v",
+			h, r.offset, r.state.ProducerID, r.state.ProducerEpoch, r.state.State)
 		c.states[r.state.ProducerID] = r.state
 		for _, id := range sortedKeys(c.logs) {
 			c.checkKnown(id, r.state.ProducerID)
@@ -251,7 +254,8 @@ func (c *txnChecker) checkKnown(id fsm.PartitionID, producer int64) {
 	if v == nil || !slices.ContainsFunc(v.Topics, func(t kmsg.TxnMetadataValueTopic) bool {
 		return t.Topic == l.topic && slices.Contains(t.Partitions, id.Partition)
 	}) {
-		c.fail(27, "producer %d has an open transaction in %s at %d, but its coordinator has %+v", producer, c.s.check.name(id), l.open[producer][0].offset, v)
+		c.fail(27, "producer %d has an open transaction in %s at %d, but its coordinator has %+v",
+			producer, c.s.check.name(id), l.open[producer][0].offset, v)
 	}
 }
 
@@ -302,12 +306,14 @@ func (c *txnChecker) fetched(by *coordinator, got kmsg.OffsetFetchResponseGroupT
 		case committed:
 			want = int64(r.value)
 		case undecided:
-			c.fail(29, "%s returns a stable offset for partition %d, but the record at %d is pending", by.h, got.Partition, r.offset)
+			c.fail(29, "%s returns a stable offset for partition %d, but the record at %d is pending",
+				by.h, got.Partition, r.offset)
 		case aborted:
 		}
 	}
 	if c.s.stats.fetched++; got.Offset != want {
-		c.fail(29, "%s returns offset %d for partition %d, but its log up to %d says %d", by.h, got.Offset, got.Partition, by.applied, want)
+		c.fail(29, "%s returns offset %d for partition %d, but its log up to %d says %d",
+			by.h, got.Offset, got.Partition, by.applied, want)
 	}
 }
 

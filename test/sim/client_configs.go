@@ -65,9 +65,14 @@ func wholeFrom(least int64) func(string) bool {
 var knobs = []knob{
 	{topic: keyMinISR, server: keyMinISR, values: []string{"1", "2", "2", "3", "0", "two"}, good: wholeFrom(1)},
 	{topic: keyMinISR, server: keyMinISR, values: []string{"1", "2", "2", "3"}, good: wholeFrom(1)},
-	{topic: keyUnclean, server: keyUnclean, values: []string{"true", "false", "perhaps"}, good: func(v string) bool { return v == "true" || v == "false" }},
+	{topic: keyUnclean, server: keyUnclean, values: []string{"true", "false", "perhaps"}, good: func(v string) bool {
+		return v == "true" || v == "false"
+	}},
 	{topic: "retention.ms", server: "log.retention.ms", values: []string{"-1", "60000", "-2", "long"}, good: wholeFrom(-1)},
-	{topic: "cleanup.policy", server: "log.cleanup.policy", values: []string{"delete", "shred", ""}, good: func(v string) bool { return v == "delete" || v == "" }, list: "delete"},
+	{topic: "cleanup.policy", server: "log.cleanup.policy",
+		values: []string{"delete", "shred", ""}, good: func(v string) bool {
+			return v == "delete" || v == ""
+		}, list: "delete"},
 	{topic: "no.such.key", server: "no.such.key", values: []string{"1"}, good: func(string) bool { return false }},
 }
 
@@ -86,7 +91,8 @@ func (s *Sim) randomTuning() *configRequest {
 			continue
 		}
 		for range 1 + s.rnd.IntN(2) {
-			if ch := s.randomChange(r.GetType(), r.GetName()); !slices.ContainsFunc(r.GetChanges(), func(o *controllerv1.ConfigChange) bool { return o.GetKey() == ch.GetKey() }) {
+			if ch := s.randomChange(r.GetType(), r.GetName()); !slices.ContainsFunc(r.GetChanges(),
+				func(o *controllerv1.ConfigChange) bool { return o.GetKey() == ch.GetKey() }) {
 				r.Changes = append(r.Changes, ch)
 			}
 		}
@@ -134,7 +140,8 @@ func (t *configRequest) expect(c *checker) (answer string, writes bool) {
 	for _, r := range t.req.GetResources() {
 		now, code := c.tuned(r)
 		answer += word(code) + " "
-		writes = writes || code == controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED && !maps.Equal(now, c.settings.now[resourceOf(r)])
+		writes = writes ||
+			code == controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED && !maps.Equal(now, c.settings.now[resourceOf(r)])
 	}
 	return answer, writes
 }

@@ -50,7 +50,8 @@ func (h *hosted) maintain() {
 	case 0:
 		err = h.log.Flush()
 	case 1:
-		_, err = h.log.Retain(partlog.RetentionPolicy{Bytes: -1, Age: -time.Second, UpTo: h.solo.State().High}, s.agenda.time())
+		_, err = h.log.Retain(partlog.RetentionPolicy{Bytes: -1, Age: -time.Second, UpTo: h.solo.State().High},
+			s.agenda.time())
 	}
 	if err != nil {
 		h.b.s.fail(17, "%s cannot maintain its log: %v", h, err)

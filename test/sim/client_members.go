@@ -23,7 +23,9 @@ const (
 
 func groupLimits() groupstate.Limits {
 	timeouts := consumergroup.Timeouts{Session: memberSession, Heartbeat: heartbeatInterval, Assignment: assignmentInterval}
-	return groupstate.Limits{Consumer: consumergroup.Config{Timeouts: func(*fsm.Image, string) consumergroup.Timeouts { return timeouts }}}.WithDefaults()
+	return groupstate.Limits{
+		Consumer: consumergroup.Config{Timeouts: func(*fsm.Image, string) consumergroup.Timeouts { return timeouts }},
+	}.WithDefaults()
 }
 
 // member is a consumer in membersGroup. It revokes late, pauses, leaves, and changes its subscription. Unlike the other
@@ -110,7 +112,8 @@ func (m *member) heartbeat() *kmsg.ConsumerGroupHeartbeatRequest {
 	req.SubscribedTopicNames, req.SubscribedTopicRegex, req.ServerAssignor = m.topics, &regex, &assignor
 	req.RebalanceTimeoutMillis, req.Topics = int32(rebalanceTimeout.Milliseconds()), []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	for _, id := range m.owned {
-		req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: id.Topic, Partitions: []int32{id.Partition}})
+		req.Topics = append(req.Topics,
+			kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: id.Topic, Partitions: []int32{id.Partition}})
 	}
 	if m.s.plant == RevokeEarly {
 		req.Topics = req.Topics[:0]
@@ -130,12 +133,13 @@ func (m *member) sendHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) {
 			return
 		}
 		m.reached = c.driver.LeaderEpoch
-		c.submit(&consumergroup.Heartbeat{ConsumerGroupHeartbeatRequest: req}, at.connection, func(resp kmsg.Response, err error) {
-			if m.s.raft.unruly && m.s.rnd.IntN(10) == 0 {
-				resp, err = nil, errNoAnswer // the response is lost
-			}
-			respond(resp, err)
-		})
+		c.submit(&consumergroup.Heartbeat{ConsumerGroupHeartbeatRequest: req},
+			at.connection, func(resp kmsg.Response, err error) {
+				if m.s.raft.unruly && m.s.rnd.IntN(10) == 0 {
+					resp, err = nil, errNoAnswer // the response is lost
+				}
+				respond(resp, err)
+			})
 	}
 	m.inFlight = req
 	m.send(r, func(resp kmsg.Response, err error) {
@@ -145,7 +149,8 @@ func (m *member) sendHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) {
 		case req.MemberID != m.id: // it has left
 		case ok && err == nil:
 			m.answered(answer)
-		case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.FencedMemberEpoch), errors.Is(err, kerr.GroupIDNotFound):
+		case errors.Is(err, kerr.UnknownMemberID),
+			errors.Is(err, kerr.FencedMemberEpoch), errors.Is(err, kerr.GroupIDNotFound):
 			m.rejoin()
 		default:
 			m.changed = true

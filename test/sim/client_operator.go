@@ -116,9 +116,12 @@ func (q *pendingRequest) retry(certain bool, left int) {
 }
 
 // opOf makes a request as quorum/rpc does.
-func opOf[Req, Resp any](s *Sim, decide func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp], req Req, who, kind string) func(fsm.UUID) *active.Op {
+func opOf[Req, Resp any](
+	s *Sim, decide func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp], req Req, who, kind string,
+) func(fsm.UUID) *active.Op {
 	return func(id fsm.UUID) *active.Op {
-		return s.plant.op(active.NewOp(controller.Idempotent(decide), req, &metadatav1.Cause{Principal: who, RequestKind: kind}, id))
+		return s.plant.op(active.NewOp(controller.Idempotent(decide),
+			req, &metadatav1.Cause{Principal: who, RequestKind: kind}, id))
 	}
 }
 

@@ -101,7 +101,8 @@ func (m *move) expect(c *checker) (answer string, writes bool) {
 		code := m.expectedCode(c, item)
 		answer += word(code) + " "
 		t := c.partOf(item)
-		writes = writes || code == controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED && (item.Replicas == nil || t.aim(item.GetReplicas().GetIds(), c.controllerMinISR(item.GetTopic())).differs(t))
+		writes = writes || code == controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED &&
+			(item.Replicas == nil || t.aim(item.GetReplicas().GetIds(), c.controllerMinISR(item.GetTopic())).differs(t))
 	}
 	return answer, writes
 }
@@ -186,7 +187,8 @@ func (t *partitionModel) back() aim {
 }
 
 func (a aim) differs(t *partitionModel) bool {
-	return !slices.Equal(a.replicas, t.replicas) || !slices.Equal(a.adding, t.adding) || !slices.Equal(a.removing, t.removing)
+	return !slices.Equal(a.replicas, t.replicas) ||
+		!slices.Equal(a.adding, t.adding) || !slices.Equal(a.removing, t.removing)
 }
 
 // plan predicts the replicas of each partition. A cancellation may cause an unclean election, which leaves only the
@@ -211,7 +213,8 @@ func (m *move) plan(c *checker) func() string {
 	}
 	return func() string {
 		for _, g := range goals {
-			if g.differs(g.t) || !slices.Equal(g.isr, g.t.isr) && !g.t.recovering && !slices.Equal(g.t.isr, []int32{g.t.leader}) {
+			if g.differs(g.t) ||
+				!slices.Equal(g.isr, g.t.isr) && !g.t.recovering && !slices.Equal(g.t.isr, []int32{g.t.leader}) {
 				return fmt.Sprintf("%s: got %s, want %+v", g.what, g.t, g.aim)
 			}
 		}

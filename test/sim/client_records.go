@@ -99,7 +99,8 @@ func (p *producer) write() bool {
 // next returns a batch of new records.
 func (p *producer) next(id fsm.PartitionID) *sending {
 	s := p.s
-	b := &sending{id: id, values: make([]uint64, 1+s.rnd.IntN(3)), producer: recordbatch.Producer{ID: p.pid, BaseSequence: p.sequence[id]}}
+	b := &sending{id: id, values: make([]uint64,
+		1+s.rnd.IntN(3)), producer: recordbatch.Producer{ID: p.pid, BaseSequence: p.sequence[id]}}
 	for i := range b.values {
 		s.values++
 		b.values[i] = s.values
@@ -154,7 +155,8 @@ func (b *broker) produce(p *sending, answer func(base int64, err error)) {
 		answer(0, replica.ErrUnknownPartition)
 		return
 	}
-	a, err := h.solo.Append(b.build(p.values, recordbatch.BuildOptions{Producer: &p.producer}), replica.AppendOptions{Acks: replica.AcksAll, LeaderEpoch: -1})
+	a, err := h.solo.Append(b.build(p.values, recordbatch.BuildOptions{Producer: &p.producer}),
+		replica.AppendOptions{Acks: replica.AcksAll, LeaderEpoch: -1})
 	if err != nil {
 		answer(0, err)
 		return
@@ -271,7 +273,9 @@ func (b *broker) consume(id fsm.PartitionID, offset int64) ([]at, int64, error) 
 		return nil, 0, replica.ErrUnknownPartition
 	}
 	offset = max(offset, h.log.StartOffset())
-	res, _ := h.solo.Read(replica.FetchPartition{ID: id, Offset: offset, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 4096}, replica.ConsumerReplicaID, -1, true)
+	res, _ := h.solo.Read(replica.FetchPartition{
+		ID: id, Offset: offset, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 4096,
+	}, replica.ConsumerReplicaID, -1, true)
 	if res.Err != nil {
 		return nil, 0, res.Err
 	}

@@ -263,9 +263,11 @@ func (c *adminClient) operation(name string, v verb) (*active.Op, fsm.UUID) {
 		if s.rnd.IntN(3) == 0 { // these topics have no producers
 			topic.Configs = []*controllerv1.TopicConfig{{Key: "unclean.leader.election.enable", Value: proto.String("true")}}
 		}
-		return active.NewOp(controller.CreateTopics, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}, cause, id), id
+		return active.NewOp(controller.CreateTopics,
+			&controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}, cause, id), id
 	case remove:
-		return active.NewOp(controller.DeleteTopics, &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: name}}}, cause, id), id
+		return active.NewOp(controller.DeleteTopics,
+			&controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: name}}}, cause, id), id
 	case describe:
 	}
 	return active.NewBarrier(), id

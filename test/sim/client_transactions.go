@@ -77,7 +77,8 @@ func (c *client) after(d time.Duration, step func()) {
 // toCoordinator returns a request for the coordinator of a transactional id or of a group.
 func toCoordinator(topic, key string, req kmsg.Request) request {
 	return request{
-		what: kmsg.NameForKey(req.Key()), topic: topic, partition: group.PartitionOf(key, internalPartitions), keepsEpoch: shard.KeepsEpoch(req),
+		what: kmsg.NameForKey(req.Key()), topic: topic,
+		partition: group.PartitionOf(key, internalPartitions), keepsEpoch: shard.KeepsEpoch(req),
 		serve: func(at destination, respond responder) { at.broker.submit(at.id, req, at.connection, respond) },
 	}
 }
@@ -128,14 +129,16 @@ func brief(err error) any {
 
 // finalErrors are the errors after which a client does not retry.
 var finalErrors = []error{
-	kerr.ProducerFenced, kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping, kerr.InvalidTxnState, kerr.TransactionAbortable,
+	kerr.ProducerFenced, kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping,
+	kerr.InvalidTxnState, kerr.TransactionAbortable,
 	kerr.UnknownTopicID, partlog.ErrInvalidProducerEpoch, partlog.ErrInvalidTxnState, partlog.ErrOutOfOrderSequence,
 }
 
 // retry sends a request until it succeeds, gets a final error, or has no attempts left.
 func (c *client) retry(r request, attempts int, done responder) {
 	c.send(r, func(resp kmsg.Response, err error) {
-		if err == nil || attempts == 1 || slices.ContainsFunc(finalErrors, func(final error) bool { return errors.Is(err, final) }) {
+		if err == nil || attempts == 1 ||
+			slices.ContainsFunc(finalErrors, func(final error) bool { return errors.Is(err, final) }) {
 			done(resp, err)
 			return
 		}
@@ -243,18 +246,23 @@ func (p *txnProducer) attempt(t *transaction, r request, next func()) {
 func (p *txnProducer) nextWrite(t *transaction) (add kmsg.Request, write request, ok bool) {
 	s, me := p.s, t.producer
 	if s.rnd.IntN(4) == 0 {
-		req := &kmsg.TxnOffsetCommitRequest{Version: 4, TransactionalID: p.id, Group: offsetsGroup, ProducerID: me.id, ProducerEpoch: me.epoch, Generation: -1}
+		req := &kmsg.TxnOffsetCommitRequest{
+			Version: 4, TransactionalID: p.id, Group: offsetsGroup, ProducerID: me.id, ProducerEpoch: me.epoch, Generation: -1,
+		}
 		if p.tv2 {
 			req.Version = 5
 		}
-		req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: offsetsTopic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{
-			Partition: s.rnd.Int32N(offsetsPartitions), Offset: int64(s.txns.newValue(t)),
-		}}}}
+		req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: offsetsTopic,
+			Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{
+				Partition: s.rnd.Int32N(offsetsPartitions), Offset: int64(s.txns.newValue(t)),
+			}}}}
 		write = toCoordinator(fsm.OffsetsTopic, offsetsGroup, req)
 		write.serve = func(at destination, respond responder) {
 			at.broker.commitInTransaction(at.id, req, at.connection, respond)
 		}
-		return &kmsg.AddOffsetsToTxnRequest{Version: 4, TransactionalID: p.id, ProducerID: me.id, ProducerEpoch: me.epoch, Group: offsetsGroup}, write, true
+		return &kmsg.AddOffsetsToTxnRequest{
+			Version: 4, TransactionalID: p.id, ProducerID: me.id, ProducerEpoch: me.epoch, Group: offsetsGroup,
+		}, write, true
 	}
 	pick := p.index // most transactions share a partition with the previous one, where late requests can mix them
 	if s.rnd.IntN(3) == 0 {
@@ -272,7 +280,9 @@ func (p *txnProducer) nextWrite(t *transaction) (add kmsg.Request, write request
 			Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: topic, Partitions: []int32{id.Partition}}},
 		}
 	}
-	w, value := partlog.TxnWrite{ProducerID: me.id, ProducerEpoch: me.epoch, BaseSequence: p.sequence[id], TV2: p.tv2}, s.txns.newValue(t)
+	w, value := partlog.TxnWrite{
+		ProducerID: me.id, ProducerEpoch: me.epoch, BaseSequence: p.sequence[id], TV2: p.tv2,
+	}, s.txns.newValue(t)
 	p.sequence[id]++
 	write = request{what: fmt.Sprintf("Produce of %d to %s", value, s.check.name(id)), topic: topic, partition: id.Partition}
 	write.serve = func(at destination, respond responder) {
@@ -287,7 +297,9 @@ func (p *txnProducer) nextWrite(t *transaction) (add kmsg.Request, write request
 
 // end commits or aborts. After an error the outcome is unknown, and the producer needs a new epoch.
 func (p *txnProducer) end(t *transaction, commit bool) {
-	req := &kmsg.EndTxnRequest{Version: 4, TransactionalID: p.id, ProducerID: t.producer.id, ProducerEpoch: t.producer.epoch, Commit: commit}
+	req := &kmsg.EndTxnRequest{
+		Version: 4, TransactionalID: p.id, ProducerID: t.producer.id, ProducerEpoch: t.producer.epoch, Commit: commit,
+	}
 	if p.tv2 {
 		req.Version = 5
 	}
@@ -339,7 +351,9 @@ func (s *Sim) useOffsets(c *client) {
 		partition := s.rnd.Int32N(offsetsPartitions)
 		r := toCoordinator(fsm.OffsetsTopic, offsetsGroup, &kmsg.OffsetCommitRequest{
 			Version: 8, Group: offsetsGroup, Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{
-				Topic: offsetsTopic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, Offset: int64(s.txns.newValue(nil))}},
+				Topic: offsetsTopic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{
+					{Partition: partition, Offset: int64(s.txns.newValue(nil))},
+				},
 			}},
 		})
 		if s.rnd.IntN(4) > 0 {
@@ -354,7 +368,9 @@ func (s *Sim) useOffsets(c *client) {
 // fetchOffset handles an OffsetFetch with RequireStable, and checks the response. c may be nil.
 func (c *coordinator) fetchOffset(partition int32, respond responder) {
 	req := &kmsg.OffsetFetchRequest{Version: 8, RequireStable: true, Groups: []kmsg.OffsetFetchRequestGroup{{
-		Group: offsetsGroup, MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: offsetsTopic, Partitions: []int32{partition}}},
+		Group: offsetsGroup, MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{
+			{Topic: offsetsTopic, Partitions: []int32{partition}},
+		},
 	}}}
 	c.submit(req, 0, func(resp kmsg.Response, err error) {
 		if fetched, ok := resp.(*kmsg.OffsetFetchResponse); ok {

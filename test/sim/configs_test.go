@@ -20,9 +20,10 @@ func askController(s *Sim, op func(fsm.UUID) *active.Op) {
 }
 
 func (s *Sim) setMinISR(topic, value string) {
-	req := &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{Type: ofTopic, Name: topic, Changes: []*controllerv1.ConfigChange{{
-		Key: keyMinISR, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String(value),
-	}}}}}
+	req := &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{Type: ofTopic,
+		Name: topic, Changes: []*controllerv1.ConfigChange{{
+			Key: keyMinISR, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String(value),
+		}}}}}
 	askController(s, opOf(s, controller.AlterConfigs, req, "test", "AlterConfigs"))
 }
 
@@ -42,7 +43,8 @@ func TestALeaderBehindTheMetadataObeysAMinISRThatGrew(t *testing.T) {
 	})]
 	p := s.check.parts[id]
 	leader := s.brokerByID(p.leader)
-	leader.stream, leader.heardAt, leader.ctrl = nil, s.agenda.now+int64(time.Hour), s.raft.leader // stall its metadata stream
+	// stall its metadata stream
+	leader.stream, leader.heardAt, leader.ctrl = nil, s.agenda.now+int64(time.Hour), s.raft.leader
 	// With 2, the followers would take over the leadership.
 	s.setMinISR("data1", "3")
 	for _, other := range s.brokers {

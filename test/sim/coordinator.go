@@ -126,7 +126,9 @@ func (c *coordinator) stop() {
 func (c *coordinator) load(l *shard.Loader) {
 	h, s, epoch := c.h, c.h.b.s, c.driver.LeaderEpoch
 	c.after(s.between(time.Millisecond, 20*time.Millisecond), func() {
-		res, _ := h.solo.Read(replica.FetchPartition{ID: h.id, Offset: l.Next, CurrentLeaderEpoch: epoch, LastFetchedEpoch: -1, MaxBytes: fetchBytes}, replica.ConsumerReplicaID, -1, true)
+		res, _ := h.solo.Read(replica.FetchPartition{
+			ID: h.id, Offset: l.Next, CurrentLeaderEpoch: epoch, LastFetchedEpoch: -1, MaxBytes: fetchBytes,
+		}, replica.ConsumerReplicaID, -1, true)
 		if err := l.Load(res.Records); err != nil {
 			s.fail(23, "%s cannot be loaded: %v", h, err)
 		}

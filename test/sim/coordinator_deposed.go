@@ -15,8 +15,9 @@ const deposedConnection = math.MaxUint64
 
 // succession is the newest coordinator of a partition, and the one before it.
 //
-// A broker that is cut off keeps its coordinator, but random faults seldom bring the one dangerous request there. So the
-// simulator keeps the memory of each transaction coordinator that has stopped, and lets it answer as if it still ran.
+// A broker that is cut off keeps its coordinator, but random faults seldom bring the one dangerous request there. So
+// the simulator keeps the memory of each transaction coordinator that has stopped, and lets it answer as if it still
+// ran.
 type succession struct{ current, deposed *coordinator }
 
 func (c *txnChecker) noteLoaded(loaded *coordinator) {
@@ -34,7 +35,8 @@ func (c *txnChecker) noteLoaded(loaded *coordinator) {
 // submit passes a request to the coordinator of a partition. Some requests try the deposed coordinator first.
 func (b *broker) submit(id fsm.PartitionID, req kmsg.Request, connection uint64, respond responder) {
 	s := b.s
-	if old := s.txns.successions[id.Partition].deposed; old != nil && old.h.id == id && !old.running() && s.raft.unruly && s.rnd.IntN(3) == 0 {
+	old := s.txns.successions[id.Partition].deposed
+	if old != nil && old.h.id == id && !old.running() && s.raft.unruly && s.rnd.IntN(3) == 0 {
 		if resp := old.answerFromMemory(req); errorOf(resp) == nil {
 			s.tracef("%s confirms a request in epoch %d, although it is deposed", old.h, old.driver.LeaderEpoch)
 			respond(resp, nil)

@@ -82,7 +82,8 @@ func (b *broker) withheld(c fsm.LocalPartition, assigned fsm.UUID) bool {
 	online := b.online()
 	named := assigned != fsm.UnassignedDirectory && assigned != fsm.LostDirectory
 	fresh := !b.beginning && (c.Old == nil || !slices.Contains(c.Old.Replicas, b.id))
-	counts := slices.Contains(c.New.ISR, b.id) || slices.Contains(c.New.ELR, b.id) || slices.Contains(c.New.LastKnownELR, b.id)
+	counts := slices.Contains(c.New.ISR, b.id) ||
+		slices.Contains(c.New.ELR, b.id) || slices.Contains(c.New.LastKnownELR, b.id)
 	away := kept(b.dirs, func(d *logDir) bool { return d.failed })
 	switch {
 	case slices.ContainsFunc(online, func(d *logDir) bool { return named && d.id == assigned }):
@@ -131,7 +132,9 @@ func (b *broker) reportDirs() {
 		req := &controllerv1.AssignReplicasRequest{BrokerId: b.id, BrokerEpoch: b.life.Epoch}
 		for _, id := range ids {
 			dir := b.s.plant.directory(b, b.misplaced[id])
-			req.Replicas = append(req.Replicas, &controllerv1.ReplicaAssignmentToDirectory{TopicId: id.Topic.Bytes(), PartitionId: id.Partition, Directory: dir.Bytes()})
+			req.Replicas = append(req.Replicas, &controllerv1.ReplicaAssignmentToDirectory{
+				TopicId: id.Topic.Bytes(), PartitionId: id.Partition, Directory: dir.Bytes(),
+			})
 			told = append(told, b.misplaced[id])
 		}
 		ask(b, controller.AssignReplicas, req, "AssignReplicas", func(resp *controllerv1.AssignReplicasResponse, err error) {
@@ -149,7 +152,8 @@ func (b *broker) reportDirs() {
 func isFinal(code controllerv1.ErrorCode) bool {
 	return slices.Contains([]controllerv1.ErrorCode{
 		controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID,
-		controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, controllerv1.ErrorCode_ERROR_CODE_NOT_LEADER_OR_FOLLOWER,
+		controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
+		controllerv1.ErrorCode_ERROR_CODE_NOT_LEADER_OR_FOLLOWER,
 	}, code)
 }
 
@@ -229,8 +233,8 @@ func (b *broker) repair(d *logDir) {
 	b.revive()
 }
 
-// dropDuplicateLogs deletes outdated logs from a repaired directory, as an operator must. If a replica was removed and added
-// again while the directory was offline, two logs exist. The broker refuses to choose between them.
+// dropDuplicateLogs deletes outdated logs from a repaired directory, as an operator must. If a replica was removed and
+// added again while the directory was offline, two logs exist. The broker refuses to choose between them.
 func (b *broker) dropDuplicateLogs(back *logDir) {
 	for _, dir := range b.online() {
 		for _, id := range sortedKeys(back.disks) {

@@ -49,9 +49,11 @@ func (s *Sim) requestElections() {
 	case n == 6:
 		b.reportDamage()
 	case n < 10 && s.opt.Unclean:
-		operate(s, controller.ElectLeaders, &controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN})
+		operate(s, controller.ElectLeaders,
+			&controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN})
 	default:
-		operate(s, controller.ElectLeaders, &controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_PREFERRED})
+		operate(s, controller.ElectLeaders,
+			&controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_PREFERRED})
 	}
 }
 

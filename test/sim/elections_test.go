@@ -109,7 +109,8 @@ func reach(t *testing.T, options func(seed uint64) Options, missing ...string) {
 }
 
 // The kinds are the origins of a new leader, and the reason codes of the controller's decisions that elect one. The
-// balancer does not run here. Its moves are reassignments with other codes, and the removal of a broker begins with a drain.
+// balancer does not run here.
+// Its moves are reassignments with other codes, and the removal of a broker begins with a drain.
 func TestRunsReachEveryKindOfElection(t *testing.T) {
 	t.Parallel()
 	reach(t, func(seed uint64) Options { return outages(seed, true) }, completeLog)

@@ -70,7 +70,9 @@ func (s *Sim) whileMoving(rnd *rand.Rand, lasts time.Duration) bool {
 // reassign moves a partition to the target replicas. A nil target cancels the reassignment.
 func (s *Sim) reassign(h *hosted, target []int32) {
 	mover := s.operators[0]
-	m := &move{&controllerv1.AlterReassignmentsRequest{Partitions: []*controllerv1.Reassignment{{Topic: h.topic, PartitionId: h.id.Partition}}}}
+	m := &move{&controllerv1.AlterReassignmentsRequest{
+		Partitions: []*controllerv1.Reassignment{{Topic: h.topic, PartitionId: h.id.Partition}},
+	}}
 	if target != nil {
 		m.req.Partitions[0].Replicas = &metadatav1.BrokerIDs{Ids: target}
 	}

@@ -14,12 +14,17 @@ const (
 	targetInterval = 5 * time.Millisecond
 )
 
-// targetedFault injects a fault if the cluster is in the state where that fault is most dangerous. It reports whether it did.
+// targetedFault injects a fault if the cluster is in the state where that fault is most dangerous.
+// It reports whether it did.
 type targetedFault func(rnd *rand.Rand, lasts time.Duration) bool
 
-// injectTargeted picks a targeted fault and polls until its condition holds. Random timing would rarely hit these states.
+// injectTargeted picks a targeted fault and polls until its condition holds.
+// Random timing would rarely hit these states.
 func (s *Sim) injectTargeted(rnd *rand.Rand, lasts time.Duration) {
-	moments := []targetedFault{s.whileCatchingUp, s.whileJoining, s.whileReplicating, s.whileDeciding, s.whileProposing, s.whileDeposed, s.whileDeposed}
+	moments := []targetedFault{
+		s.whileCatchingUp, s.whileJoining, s.whileReplicating,
+		s.whileDeciding, s.whileProposing, s.whileDeposed, s.whileDeposed,
+	}
 	s.strike(moments[rnd.IntN(len(moments))], rnd, lasts)
 }
 
@@ -128,8 +133,8 @@ func (s *Sim) whileDeciding(rnd *rand.Rand, lasts time.Duration) bool {
 	return true
 }
 
-// whileProposing delays a leader's next ISR proposal at the controller. Meanwhile the leader retries, succeeds, and loses
-// the follower again. The controller must then reject the delayed proposal.
+// whileProposing delays a leader's next ISR proposal at the controller. Meanwhile the leader retries, succeeds, and
+// loses the follower again. The controller must then reject the delayed proposal.
 func (s *Sim) whileProposing(rnd *rand.Rand, _ time.Duration) bool {
 	h, t := s.anyLeader(func(_ *hosted, t *partitionModel, _ replica.DriverState) bool {
 		return slices.ContainsFunc(t.replicas, func(id int32) bool { return !slices.Contains(t.isr, id) && s.brokerByID(id).up })

@@ -222,7 +222,8 @@ func (b *broker) read(p *parkedFetch, first bool) (results []replica.FetchResult
 	for _, item := range p.items {
 		h := b.replicas[item.id]
 		if h == nil {
-			results = append(results, replica.FetchResult{ID: item.id, Err: replica.ErrUnknownPartition, HighWatermark: -1, LogStartOffset: -1})
+			results = append(results,
+				replica.FetchResult{ID: item.id, Err: replica.ErrUnknownPartition, HighWatermark: -1, LogStartOffset: -1})
 			enough = true
 			continue
 		}

@@ -61,6 +61,7 @@ func (c *checker) hasLongestLog(id fsm.PartitionID, was *partitionModel, leader 
 	elected := c.shadow(leader, id)
 	return !slices.ContainsFunc(was.lastKnown, func(other int32) bool {
 		log := c.shadow(other, id)
-		return slices.Contains(was.replicas, other) && !contains(elected, log) && cmp.Or(cmp.Compare(lastEpoch(log), lastEpoch(elected)), len(log)-len(elected)) > 0
+		return slices.Contains(was.replicas, other) && !contains(elected, log) &&
+			cmp.Or(cmp.Compare(lastEpoch(log), lastEpoch(elected)), len(log)-len(elected)) > 0
 	})
 }

@@ -1,5 +1,5 @@
-// Command sim runs a whole cluster in one goroutine and in virtual time. It checks the invariants of docs/internals/invariants.md
-// after every step.
+// Command sim runs a whole cluster in one goroutine and in virtual time. It checks the invariants of
+// docs/internals/invariants.md after every step.
 //
 // The logic is the real code: the fold, the controller, broker liveness and lifecycle, partitions with their logs,
 // and the coordinators of transactions and groups.
@@ -77,11 +77,15 @@ func (f *flags) parse() {
 	flag.IntVar(&f.seconds, "seconds", 0, "stop after this many seconds of real time; 0 runs all seeds")
 	flag.IntVar(&f.steps, "steps", 0, "number of events before all faults are healed; 0 means 90 s of virtual time")
 	flag.DurationVar(&f.duration, "duration", 0, "virtual time before all faults are healed")
-	flag.DurationVar(&f.elections, "elections", 0, "mean pause between requests and disk reports that move leaders; 0 sends none")
+	flag.DurationVar(&f.elections, "elections", 0,
+		"mean pause between requests and disk reports that move leaders; 0 sends none")
 	flag.StringVar(&f.plant, "plant", "", "deliberate bug to enable, to test the checkers")
-	flag.StringVar(&f.without, "without", "", "comma-separated list of things to disable: fault numbers, moves, configs, directories, deletes")
-	flag.BoolVar(&f.outages, "outages", false, "inject mostly power failures, and leave out the clients that create topics")
-	flag.BoolVar(&f.transactions, "transactions", false, "run transactions and a KIP-848 group instead of the other clients")
+	flag.StringVar(&f.without, "without", "",
+		"comma-separated list of things to disable: fault numbers, moves, configs, directories, deletes")
+	flag.BoolVar(&f.outages, "outages", false,
+		"inject mostly power failures, and leave out the clients that create topics")
+	flag.BoolVar(&f.transactions, "transactions", false,
+		"run transactions and a KIP-848 group instead of the other clients")
 	flag.BoolVar(&f.restore, "restore", false, "end the faults with a restore of the quorum from an old snapshot")
 	flag.BoolVar(&f.verbose, "v", false, "print a summary of each run")
 	flag.BoolVar(&f.trace, "trace", false, "print every event")
@@ -134,5 +138,8 @@ func (f *flags) one(seed uint64) bool {
 func (s *Sim) Summary() string {
 	st := s.stats
 	return fmt.Sprintf("%d steps, %d entries, %d faults, %d directories lost, %d twins, %d/%d records acknowledged, %d read, %d commits, %d interrupted, %d offsets fetched, %d assignments, admin %v, operators %v, %d truncations, %d excused, %d deletions, %d wiped, elections %v, %d records given up, %d in stray/, dropped %v, fenced %v, %d probes, checked %d (%d undecided), trace %x",
-		s.step, st.entries, st.faults, st.directories, st.twins, st.acked, st.produced, st.consumed, st.commits, st.interrupted, st.fetched, st.assignments, st.adminOps, st.petitions, st.truncations, st.excused, st.deletions, st.wiped, st.elections, st.givenUp, st.strayed, st.dropped, st.fencings, st.probes, st.historiesChecked, st.undecided, s.trace.hash.Sum64())
+		s.step, st.entries, st.faults, st.directories, st.twins, st.acked, st.produced, st.consumed, st.commits,
+		st.interrupted, st.fetched, st.assignments, st.adminOps, st.petitions, st.truncations, st.excused, st.deletions,
+		st.wiped, st.elections, st.givenUp, st.strayed, st.dropped, st.fencings,
+		st.probes, st.historiesChecked, st.undecided, s.trace.hash.Sum64())
 }

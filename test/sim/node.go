@@ -177,7 +177,8 @@ func (n *node) respond(e active.Respond) {
 	}
 	delete(n.waiting, e.Op)
 	if e.Outcome.Err == nil && e.Outcome.MetadataOffset > n.img.AppliedOffset() {
-		n.s.fail(4, "%s responded with metadata offset %d, but has applied only %d", n.name, e.Outcome.MetadataOffset, n.img.AppliedOffset())
+		n.s.fail(4, "%s responded with metadata offset %d, but has applied only %d",
+			n.name, e.Outcome.MetadataOffset, n.img.AppliedOffset())
 	}
 	done(e.Outcome)
 }
@@ -264,7 +265,8 @@ func (n *node) applyCommitted() {
 		n.s.agenda.after(50*time.Millisecond, &n.proc, n.applyCommitted)
 		return
 	}
-	if behind := len(r.log) - n.applied; r.leader != n && (behind > 40 || behind > 4 && r.unruly && n.s.rnd.IntN(40) == 0) && n.install() {
+	behind := len(r.log) - n.applied
+	if r.leader != n && (behind > 40 || behind > 4 && r.unruly && n.s.rnd.IntN(40) == 0) && n.install() {
 		n.hearOfCommit()
 		return
 	}
@@ -316,7 +318,8 @@ func (n *node) install() bool {
 	}
 	n.s.check.grew(n.name, n.img, img)
 	n.s.check.configured(n.name, img)
-	n.s.tracef("%s installs a snapshot at metadata offset %d, was at %d", n.name, img.AppliedOffset(), n.img.AppliedOffset())
+	n.s.tracef("%s installs a snapshot at metadata offset %d, was at %d",
+		n.name, img.AppliedOffset(), n.img.AppliedOffset())
 	skipped := n.s.raft.log[n.applied:leader.applied]
 	n.img, n.applied, n.feed = img, leader.applied, nil
 	n.snapshot, n.snapshotIndex = img, n.applied
@@ -355,11 +358,13 @@ func (s *Sim) roundTrip(img *fsm.Image) *fsm.Image {
 		return nil
 	}
 	if read.Digest() != img.Digest() || read.NextOffset() != img.NextOffset() {
-		s.fail(5, "the snapshot of %s at %d was read back as %s at %d", img.Digest(), img.NextOffset(), read.Digest(), read.NextOffset())
+		s.fail(5, "the snapshot of %s at %d was read back as %s at %d",
+			img.Digest(), img.NextOffset(), read.Digest(), read.NextOffset())
 		return nil
 	}
 	if s.rnd.IntN(4) == 0 && img.NumPartitions() <= checkFullBelow && fsm.Describe(read) != fsm.Describe(img) {
-		s.fail(5, "the snapshot at %d was read back as a different image:\n%s\n%s", img.NextOffset(), fsm.Describe(img), fsm.Describe(read))
+		s.fail(5, "the snapshot at %d was read back as a different image:\n%s\n%s",
+			img.NextOffset(), fsm.Describe(img), fsm.Describe(read))
 		return nil
 	}
 	return read

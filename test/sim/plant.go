@@ -78,7 +78,8 @@ const (
 // Plants lists the faults that the default options can reveal. The last four above need power failures or a restore.
 var Plants = []Plant{
 	SkipClaim, SkipFirst, SkipLineage, SkipEpoch, StaleClaim, HighTooEarly, WidenAlone, ShrinkAlone, AnswerEarly, AckEarly,
-	ForgetEpochs, Unclean, NeverExpire, EndMovesEarly, ForgetMoves, KeepRemoved, TuneWrong, SkipConfigs, IgnoreMinISR, StaleRefusals,
+	ForgetEpochs, Unclean, NeverExpire, EndMovesEarly, ForgetMoves,
+	KeepRemoved, TuneWrong, SkipConfigs, IgnoreMinISR, StaleRefusals,
 	HideOutages, StayInFailed, LoseAnother, MisplaceReplicas, FollowerReadsAhead,
 }
 

@@ -12,7 +12,9 @@ import (
 )
 
 // alterPartitions calls controller.AlterPartitions with the planted bug.
-func (p Plant) alterPartitions(img *fsm.Image, env *controller.Env, req *controllerv1.AlterPartitionsRequest) controller.Decision[*controllerv1.AlterPartitionsResponse] {
+func (p Plant) alterPartitions(
+	img *fsm.Image, env *controller.Env, req *controllerv1.AlterPartitionsRequest,
+) controller.Decision[*controllerv1.AlterPartitionsResponse] {
 	d := controller.AlterPartitions(img, env, req)
 	if p != EndMovesEarly {
 		return d
@@ -47,7 +49,9 @@ func endEarly(img *fsm.Image, ch *metadatav1.PartitionChange) {
 }
 
 // alterReassignments calls controller.AlterReassignments with the planted bug.
-func (p Plant) alterReassignments(img *fsm.Image, env *controller.Env, req *controllerv1.AlterReassignmentsRequest) controller.Decision[*controllerv1.AlterReassignmentsResponse] {
+func (p Plant) alterReassignments(
+	img *fsm.Image, env *controller.Env, req *controllerv1.AlterReassignmentsRequest,
+) controller.Decision[*controllerv1.AlterReassignmentsResponse] {
 	d := controller.AlterReassignments(img, env, req)
 	if p == ForgetMoves {
 		d.Batches = nil
@@ -56,7 +60,9 @@ func (p Plant) alterReassignments(img *fsm.Image, env *controller.Env, req *cont
 }
 
 // alterConfigs calls controller.AlterConfigs with the planted bug.
-func (p Plant) alterConfigs(img *fsm.Image, env *controller.Env, req *controllerv1.AlterConfigsRequest) controller.Decision[*controllerv1.AlterConfigsResponse] {
+func (p Plant) alterConfigs(
+	img *fsm.Image, env *controller.Env, req *controllerv1.AlterConfigsRequest,
+) controller.Decision[*controllerv1.AlterConfigsResponse] {
 	d := controller.AlterConfigs(img, env, req)
 	if p != TuneWrong {
 		return d
@@ -72,7 +78,9 @@ func (p Plant) alterConfigs(img *fsm.Image, env *controller.Env, req *controller
 }
 
 // heartbeat calls controller.Heartbeat with the planted bug.
-func (p Plant) heartbeat(img *fsm.Image, env *controller.Env, req *controllerv1.SessionRequest) controller.Decision[*controllerv1.SessionResponse] {
+func (p Plant) heartbeat(
+	img *fsm.Image, env *controller.Env, req *controllerv1.SessionRequest,
+) controller.Decision[*controllerv1.SessionResponse] {
 	d := controller.Heartbeat(img, env, req)
 	if p != StayInFailed || len(d.Batches) == 0 || d.Batches[0].GetReason().GetCode() != directoryFailed {
 		return d

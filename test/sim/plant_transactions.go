@@ -44,7 +44,8 @@ func (p Plant) completeEarly(h *hosted, w *write) {
 	var last kmsg.TxnMetadataValue
 	info, err := h.log.Read(w.appended.BaseOffset, 1, w.appended.LastOffset+1, true)
 	if err == nil {
-		err = eachRecord(info.Records, func(_ recordbatch.Header, r recordbatch.Record) { _ = last.ReadFrom(r.Value) }) // txnChecker.add reports that error
+		// txnChecker.add reports that error
+		err = eachRecord(info.Records, func(_ recordbatch.Header, r recordbatch.Record) { _ = last.ReadFrom(r.Value) })
 	}
 	if err == nil && last.State == kmsg.TransactionStatePrepareCommit {
 		w.values = nil // hides it from the checks of I13

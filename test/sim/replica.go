@@ -120,7 +120,8 @@ func (b *broker) lead(c fsm.LocalPartition) {
 		return
 	}
 	if c.NewLeaderEpoch {
-		b.s.tracef("%s leads %s in epoch %d, ISR %v, log end %d", b.name, b.s.check.name(h.id), c.New.LeaderEpoch, c.New.ISR, h.log.EndOffset())
+		b.s.tracef("%s leads %s in epoch %d, ISR %v, log end %d",
+			b.name, b.s.check.name(h.id), c.New.LeaderEpoch, c.New.ISR, h.log.EndOffset())
 	}
 	h.changed()
 }
@@ -184,7 +185,8 @@ func (b *broker) hold(c fsm.LocalPartition) *hosted {
 // open opens the log in a directory.
 func (b *broker) open(id fsm.PartitionID, d *disk) (*partlog.Log, error) {
 	return partlog.Open("/p", partlog.Options{
-		FS: d.fs, TopicID: id.Topic, Partition: id.Partition, Now: b.s.agenda.time, Files: b.s.files, SegmentBytes: b.s.opt.SegmentBytes,
+		FS: d.fs, TopicID: id.Topic, Partition: id.Partition,
+		Now: b.s.agenda.time, Files: b.s.files, SegmentBytes: b.s.opt.SegmentBytes,
 	})
 }
 
@@ -278,8 +280,11 @@ func (b *broker) retryProposals() {
 	})
 }
 
-// handleProposalResult handles the controller's result for one partition, as brokerd/replica does. It returns false to retry.
-func (b *broker) handleProposalResult(id fsm.PartitionID, w *replica.ISRProposal, r *controllerv1.AlterPartitionResult, offset int64) bool {
+// handleProposalResult handles the controller's result for one partition, as brokerd/replica does.
+// It returns false to retry.
+func (b *broker) handleProposalResult(
+	id fsm.PartitionID, w *replica.ISRProposal, r *controllerv1.AlterPartitionResult, offset int64,
+) bool {
 	h := b.replicas[id]
 	switch r.GetError().GetCode() {
 	case controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:

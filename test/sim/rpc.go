@@ -18,7 +18,10 @@ var errNoAnswer = errors.New("no answer")
 const askTimeout = 5 * time.Second
 
 // ask sends a broker's request to the presumed active controller.
-func ask[Req, Resp any](b *broker, decide func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp], req Req, kind string, done func(Resp, error)) {
+func ask[Req, Resp any](
+	b *broker, decide func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp],
+	req Req, kind string, done func(Resp, error),
+) {
 	n := b.controller()
 	op := active.NewOp(decide, req, &metadatav1.Cause{Principal: b.name, RequestKind: kind}, b.s.uuid())
 	if kind != "Register" && kind != "AssignReplicas" { // as in quorum/rpc

@@ -101,7 +101,8 @@ func (n *node) heartbeat(l *link, req *controllerv1.SessionRequest, answer func(
 	if h.RenewsSession {
 		n.heard[req.GetBrokerId()] = n.s.agenda.now
 		n.contacts = append(n.contacts, active.Contact{
-			BrokerID: req.GetBrokerId(), BrokerEpoch: req.GetBrokerEpoch(), MetadataOffset: req.GetMetadataOffset(), At: n.s.agenda.time(),
+			BrokerID: req.GetBrokerId(), BrokerEpoch: req.GetBrokerEpoch(),
+			MetadataOffset: req.GetMetadataOffset(), At: n.s.agenda.time(),
 			Timeout: n.s.opt.Session,
 		})
 	}
@@ -122,7 +123,8 @@ func (n *node) heartbeat(l *link, req *controllerv1.SessionRequest, answer func(
 
 // decide submits a heartbeat to the Core, and then the broker's final heartbeat if that arrived meanwhile.
 func (n *node) decide(call *beat) {
-	op := active.NewOp(interruptible(n.s, n.s.plant.heartbeat), call.req, &metadatav1.Cause{RequestKind: "BrokerHeartbeat"}, fsm.UUID{}).AllowStale()
+	op := active.NewOp(interruptible(n.s, n.s.plant.heartbeat), call.req,
+		&metadatav1.Cause{RequestKind: "BrokerHeartbeat"}, fsm.UUID{}).AllowStale()
 	n.submit(op, heartbeatTimeout, func(out active.Outcome) {
 		id := call.req.GetBrokerId()
 		resp, _ := out.Reply.(*controllerv1.SessionResponse)

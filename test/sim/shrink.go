@@ -16,7 +16,9 @@ const (
 )
 
 // activityNames maps these keys to their names in the -without flag.
-var activityNames = map[int]string{withoutMoves: "moves", withoutConfigs: "configs", withoutDirectories: "directories", withoutDeletes: "deletes"}
+var activityNames = map[int]string{
+	withoutMoves: "moves", withoutConfigs: "configs", withoutDirectories: "directories", withoutDeletes: "deletes",
+}
 
 // leaveOut disables the activities that Without names.
 func (o *Options) leaveOut() {

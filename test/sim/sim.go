@@ -85,12 +85,13 @@ const firstProductionSeed = 1000
 
 // DefaultOptions derives the cluster size, workload and fault rate from a seed.
 //
-// From firstProductionSeed on, every fourth seed has the timers and the pipeline depth of production. The others may have
-// a deeper pipeline. More faults outlast their timeouts, so more runs shrink an ISR or lose all of it.
+// From firstProductionSeed on, every fourth seed has the timers and the pipeline depth of production. The others may
+// have a deeper pipeline. More faults outlast their timeouts, so more runs shrink an ISR or lose all of it.
 func DefaultOptions(seed uint64) Options {
 	rnd := rand.New(rand.NewPCG(seed, 0x0f))
 	o := Options{
-		Seed: seed, Duration: 90 * time.Second, Controllers: 3 + 2*rnd.IntN(2), Brokers: 3 + rnd.IntN(3), DataTopics: 1 + rnd.IntN(3),
+		Seed: seed, Duration: 90 * time.Second, Controllers: 3 + 2*rnd.IntN(2),
+		Brokers: 3 + rnd.IntN(3), DataTopics: 1 + rnd.IntN(3),
 		Session: 3 * time.Second, LongSession: 4 * time.Second, LagCheck: 2 * time.Second,
 		Depth: 1, Lag: 4 * time.Second, ProposeTimeout: 5 * time.Second, Think: 100 * time.Millisecond,
 		FaultMean: 1500 * time.Millisecond, SegmentBytes: 4096, FetchBytes: 1 << 20, Admins: 3, Disk: 3 * time.Millisecond,
@@ -212,7 +213,10 @@ func New(opt Options) *Sim {
 	s := &Sim{
 		opt: opt, plant: opt.Plant, rnd: rand.New(rand.NewPCG(opt.Seed, 0x51)), files: vfs.NewFileBudget(1 << 16),
 		limits: controller.DefaultLimits(), defaults: controller.KafkaDefaults(),
-		stats: Stats{elections: map[string]int{}, petitions: map[bool]int{}, adminOps: map[result]int{}, dropped: map[string]int{}, fencings: map[string]int{}},
+		stats: Stats{
+			elections: map[string]int{}, petitions: map[bool]int{},
+			adminOps: map[result]int{}, dropped: map[string]int{}, fencings: map[string]int{},
+		},
 	}
 	s.agenda.now = epochStart
 	s.trace.hash = fnv.New64a()
@@ -244,7 +248,8 @@ func New(opt Options) *Sim {
 
 func genesis() *fsm.Image {
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: fsm.UUID{0xc1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{0x11}}.Proto(), NextMetadataOffset: 1,
+		ClusterId: fsm.UUID{0xc1}.String(),
+		Lineage:   fsm.LineageID{Number: 1, UUID: fsm.UUID{0x11}}.Proto(), NextMetadataOffset: 1,
 		Level: fsm.NewestLevel,
 	})
 	if err != nil {
@@ -264,7 +269,9 @@ func (s *Sim) populate() {
 		s.nodes = append(s.nodes, &node{proc: make(fmt.Sprintf("c%d", i+1)), s: s, id: int32(101 + i), snapshot: s.empty})
 	}
 	for i := range s.opt.Brokers {
-		s.brokers = append(s.brokers, &broker{proc: make(fmt.Sprintf("b%d", i+1)), s: s, id: int32(i + 1), static: s.defaults.Topics.On(int32(i + 1)), previousEpoch: -1, intactSince: 0, dirs: newDirs(int32(i+1), s.opt.Directories)})
+		s.brokers = append(s.brokers,
+			&broker{proc: make(fmt.Sprintf("b%d", i+1)), s: s, id: int32(i + 1), static: s.defaults.Topics.On(int32(i +
+				1)), previousEpoch: -1, intactSince: 0, dirs: newDirs(int32(i+1), s.opt.Directories)})
 	}
 	for _, n := range s.nodes {
 		n.boot()
@@ -307,7 +314,9 @@ func (s *Sim) populateTopic(topic string, make func(string) proc) {
 	founder.start()
 	founder.loop()
 	for j := range 2 {
-		p := &producer{proc: make(fmt.Sprintf("producer%d of %s", j+1, topic)), s: s, topic: topic, last: map[fsm.PartitionID]int64{}, sequence: map[fsm.PartitionID]int32{}, epoch: map[fsm.PartitionID]int32{}, left: map[fsm.UUID]bool{}}
+		p := &producer{proc: make(fmt.Sprintf("producer%d of %s",
+			j+1, topic)), s: s, topic: topic, last: map[fsm.PartitionID]int64{},
+			sequence: map[fsm.PartitionID]int32{}, epoch: map[fsm.PartitionID]int32{}, left: map[fsm.UUID]bool{}}
 		p.pid = int64(p.index)
 		p.start()
 		p.loop()

@@ -179,14 +179,24 @@ func TestTopicModelRejectsWrongHistories(t *testing.T) {
 		legal bool
 	}{
 		{"created twice", []porcupine.Operation{op(1, 2, create, done, a), op(3, 4, create, done, b)}, false},
-		{"created twice, deleted at the same time", []porcupine.Operation{op(1, 2, create, done, a), op(3, 6, create, done, b), op(4, 5, remove, done, a)}, true},
+		{"created twice, deleted at the same time", []porcupine.Operation{
+			op(1, 2, create, done, a), op(3, 6, create, done, b), op(4, 5, remove, done, a),
+		}, true},
 		{"seen before it was created", []porcupine.Operation{op(1, 2, describe, done, a), op(3, 4, create, done, a)}, false},
 		{"gone after it was created", []porcupine.Operation{op(1, 2, create, done, a), op(3, 4, describe, missing, fsm.UUID{})}, false},
 		{"another id", []porcupine.Operation{op(1, 2, create, done, a), op(3, 4, describe, done, b)}, false},
-		{"done though it was never answered", []porcupine.Operation{op(1, never, create, unknown, fsm.UUID{}), op(3, 4, describe, done, b)}, true},
-		{"not done and never answered", []porcupine.Operation{op(1, never, create, unknown, fsm.UUID{}), op(3, 4, describe, missing, fsm.UUID{})}, true},
-		{"done late and twice seen", []porcupine.Operation{op(1, never, create, unknown, fsm.UUID{}), op(3, 4, describe, done, b), op(5, 6, describe, done, a)}, false},
-		{"an unanswered delete explains it", []porcupine.Operation{op(1, 2, create, done, a), op(3, never, remove, unknown, fsm.UUID{}), op(5, 6, create, done, b)}, true},
+		{"done though it was never answered", []porcupine.Operation{
+			op(1, never, create, unknown, fsm.UUID{}), op(3, 4, describe, done, b),
+		}, true},
+		{"not done and never answered", []porcupine.Operation{
+			op(1, never, create, unknown, fsm.UUID{}), op(3, 4, describe, missing, fsm.UUID{}),
+		}, true},
+		{"done late and twice seen", []porcupine.Operation{
+			op(1, never, create, unknown, fsm.UUID{}), op(3, 4, describe, done, b), op(5, 6, describe, done, a),
+		}, false},
+		{"an unanswered delete explains it", []porcupine.Operation{
+			op(1, 2, create, done, a), op(3, never, remove, unknown, fsm.UUID{}), op(5, 6, create, done, b),
+		}, true},
 	} {
 		if got := porcupine.CheckOperations(topicModel, c.ops); got != c.legal {
 			t.Errorf("%s: legal %v, want %v", c.name, got, c.legal)

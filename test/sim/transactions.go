@@ -96,7 +96,8 @@ func (h *hosted) verify(id string, w partlog.TxnWrite, done func(partlog.Verific
 		return
 	}
 	req := &txnstate.VerifyRequest{Verification: txnstate.Verification{
-		TransactionalID: id, ProducerID: w.ProducerID, ProducerEpoch: w.ProducerEpoch, Partitions: []fsm.PartitionID{h.id}, Add: w.TV2,
+		TransactionalID: id, ProducerID: w.ProducerID, ProducerEpoch: w.ProducerEpoch,
+		Partitions: []fsm.PartitionID{h.id}, Add: w.TV2,
 	}}
 	to := s.brokerByID(p.Leader)
 	s.post(&b.proc, to, func(respond responder) { to.submit(state, req, 0, respond) }, func(resp kmsg.Response, err error) {
@@ -122,7 +123,8 @@ func (b *broker) produceInTransaction(id string, to fsm.PartitionID, w partlog.T
 		var a replica.Appended
 		if err == nil {
 			producer := &recordbatch.Producer{ID: w.ProducerID, Epoch: w.ProducerEpoch, BaseSequence: w.BaseSequence}
-			batch := b.build([]uint64{value}, recordbatch.BuildOptions{Producer: producer, Attributes: recordbatch.AttrTransactional})
+			batch := b.build([]uint64{value},
+				recordbatch.BuildOptions{Producer: producer, Attributes: recordbatch.AttrTransactional})
 			a, err = h.solo.Append(batch, replica.AppendOptions{Acks: replica.AcksAll, LeaderEpoch: -1, Verification: v})
 		}
 		h.respondAfter(a, err, respond)
@@ -146,7 +148,10 @@ func (b *broker) commitInTransaction(to fsm.PartitionID, req *kmsg.TxnOffsetComm
 		respond(nil, kerr.NotCoordinator)
 		return
 	}
-	w := partlog.TxnWrite{ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch, BaseSequence: recordbatch.NoSequence, TV2: req.Version >= 5}
+	w := partlog.TxnWrite{
+		ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch,
+		BaseSequence: recordbatch.NoSequence, TV2: req.Version >= 5,
+	}
 	h.verify(req.TransactionalID, w, func(v partlog.Verification, err error) {
 		if err != nil {
 			respond(nil, err)
@@ -185,8 +190,12 @@ func (c *coordinator) sendMarker(d txnstate.Decision, id fsm.PartitionID, pause 
 			retry()
 			return
 		}
-		m := recordbatch.Marker{ProducerID: d.ProducerID, ProducerEpoch: d.ProducerEpoch, CoordinatorEpoch: d.CoordinatorEpoch, Commit: d.Commit}
-		o := replica.MarkerOptions{LeaderEpoch: p.LeaderEpoch, MarkerSource: partlog.MarkerSource{PrepareOffset: d.PrepareOffset, TV2: d.TV2}}
+		m := recordbatch.Marker{
+			ProducerID: d.ProducerID, ProducerEpoch: d.ProducerEpoch, CoordinatorEpoch: d.CoordinatorEpoch, Commit: d.Commit,
+		}
+		o := replica.MarkerOptions{
+			LeaderEpoch: p.LeaderEpoch, MarkerSource: partlog.MarkerSource{PrepareOffset: d.PrepareOffset, TV2: d.TV2},
+		}
 		to := s.brokerByID(p.Leader)
 		s.post(&b.proc, to, func(respond responder) { to.writeMarker(id, m, o, respond) }, func(_ kmsg.Response, err error) {
 			switch {

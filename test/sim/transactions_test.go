@@ -41,7 +41,8 @@ func TestARunWithTransactionsIsAFunctionOfItsSeed(t *testing.T) {
 func TestThePlantedFaultsOfCoordinatorsAreFound(t *testing.T) {
 	t.Parallel()
 	for plant, invariants := range map[Plant][]int{
-		ForgetAborts: {25}, ReadUndecided: {25}, MarkEarly: {26}, SkipVerification: {27}, OneConnection: {28}, RepeatMarkers: {28},
+		ForgetAborts: {25}, ReadUndecided: {25}, MarkEarly: {26},
+		SkipVerification: {27}, OneConnection: {28}, RepeatMarkers: {28},
 		BypassGroups: {29}, RevokeEarly: {30}, NeverRevoke: {31},
 	} {
 		t.Run(string(plant), func(t *testing.T) {

@@ -56,7 +56,8 @@ func (s *Groups) checkJoinBudget(g *group, c *machine.Call, req *kmsg.JoinGroupR
 		m := g.members[id]
 		growth -= protocolBytes(m.protocols) + len(m.clientID)
 	} else {
-		growth += memberOverhead + len(req.Group) + len(req.ProtocolType) + len(c.ClientID) // the member id repeats the client id
+		// The member id repeats the client id.
+		growth += memberOverhead + len(req.Group) + len(req.ProtocolType) + len(c.ClientID)
 	}
 	if growth > 0 && !s.budget.Allows(Owner{Group: req.Group, Host: c.Host}, growth) {
 		return kerr.CoordinatorNotAvailable // clients retry

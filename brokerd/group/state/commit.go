@@ -93,7 +93,8 @@ func (s *Groups) committed(req *kmsg.OffsetCommitRequest, topic [16]byte, p kmsg
 		Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: text(p.Metadata), TopicID: topic,
 		CommittedMs: s.now.UnixMilli(), ExpiresMs: -1,
 	}
-	if req.Version >= 2 && req.Version <= 4 && req.RetentionTimeMillis >= 0 { // before KIP-211, clients chose the retention
+	// before KIP-211, clients chose the retention
+	if req.Version >= 2 && req.Version <= 4 && req.RetentionTimeMillis >= 0 {
 		o.ExpiresMs = o.CommittedMs + min(req.RetentionTimeMillis, 1<<50)
 	}
 	return o
@@ -105,7 +106,8 @@ func (s *Groups) checkCommit(g *group, req *kmsg.OffsetCommitRequest, transactio
 		return kerr.InvalidRequest
 	}
 	who := committer{
-		memberID: req.MemberID, instanceID: req.InstanceID, generation: req.Generation, version: req.Version, transactional: transactional,
+		memberID: req.MemberID, instanceID: req.InstanceID,
+		generation: req.Generation, version: req.Version, transactional: transactional,
 		partitions: func(yield func([16]byte, int32) bool) {
 			for _, t := range req.Topics {
 				for _, p := range t.Partitions {
@@ -140,7 +142,8 @@ type committer struct {
 	partitions iter.Seq2[[16]byte, int32]
 }
 
-// checkCommitter checks that the client may commit (Kafka's validateOffsetCommit). g is nil if the group does not exist.
+// checkCommitter checks that the client may commit (Kafka's validateOffsetCommit).
+// g is nil if the group does not exist.
 func (s *Groups) checkCommitter(g *group, who committer) *kerr.Error {
 	anonymous := who.generation < 0 && who.memberID == "" && who.instanceID == nil
 	switch {

@@ -122,7 +122,8 @@ func (g *group) asClassic() consumer.ClassicGroup {
 	classic := consumer.ClassicGroup{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol}
 	for _, m := range g.inOrder() {
 		classic.Members = append(classic.Members, consumer.ClassicMember{
-			ID: m.id, Instance: m.instance, ClientID: m.clientID, Host: m.host, Session: m.session, RebalanceTimeout: m.rebalanceTimeout,
+			ID: m.id, Instance: m.instance, ClientID: m.clientID, Host: m.host,
+			Session: m.session, RebalanceTimeout: m.rebalanceTimeout,
 			Protocols: m.protocols, Assignment: m.assignment,
 		})
 	}

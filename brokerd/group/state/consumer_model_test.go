@@ -123,7 +123,8 @@ func (m *fleet) step(a *app) {
 		a.assigned, a.owned = nil, nil
 		subscription := kmsg.ConsumerMemberMetadata{Topics: []string{"foo"}}
 		a.request = &kmsg.JoinGroupRequest{
-			Version: 9, Group: "g", MemberID: a.id, ProtocolType: consumerType, SessionTimeoutMillis: 30_000, RebalanceTimeoutMillis: 20_000,
+			Version: 9, Group: "g", MemberID: a.id, ProtocolType: consumerType,
+			SessionTimeoutMillis: 30_000, RebalanceTimeoutMillis: 20_000,
 			Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}},
 		}
 	}
@@ -142,7 +143,8 @@ func (m *fleet) heartbeatOf(a *app) *consumer.Heartbeat {
 	}
 	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	for _, p := range sorted(maps.Keys(a.owned)) {
-		req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: m.topicID(p.Topic), Partitions: []int32{p.Number}})
+		req.Topics = append(req.Topics,
+			kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: m.topicID(p.Topic), Partitions: []int32{p.Number}})
 	}
 	if !a.full && a.epoch > 0 && len(a.owned) > len(a.assigned) {
 		req.Topics = nil // unchanged
@@ -165,7 +167,8 @@ func (m *fleet) restart(a *app, leave, classic bool) {
 	switch {
 	case !leave || old.id == "":
 	case old.classic:
-		m.ask("", &kmsg.LeaveGroupRequest{Version: 5, Group: "g", Members: []kmsg.LeaveGroupRequestMember{{MemberID: old.id}}})
+		m.ask("",
+			&kmsg.LeaveGroupRequest{Version: 5, Group: "g", Members: []kmsg.LeaveGroupRequestMember{{MemberID: old.id}}})
 	case old.static:
 		req := plainBeat("g", old.id, -2)
 		req.InstanceID = &old.name
@@ -247,7 +250,8 @@ func (m *fleet) syncAfter(r *kmsg.JoinGroupResponse) *kmsg.SyncGroupRequest {
 			t.Partitions = append(t.Partitions, number)
 		}
 		encoded := (&kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{t}}).AppendTo(nil)
-		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: member.MemberID, MemberAssignment: encoded})
+		req.GroupAssignment = append(req.GroupAssignment,
+			kmsg.SyncGroupRequestGroupAssignment{MemberID: member.MemberID, MemberAssignment: encoded})
 	}
 	return req
 }
@@ -317,7 +321,8 @@ func (m *fleet) end() {
 		}
 	}
 	if owners, _ := m.owners(); g.State != "Stable" || len(g.Members) != len(m.apps) || len(owners) != want {
-		m.t.Fatalf("the group is %s with %d members, who consume %d of %d partitions\n%s", g.State, len(g.Members), len(owners), want, m.out.String())
+		m.t.Fatalf("the group is %s with %d members, who consume %d of %d partitions\n%s",
+			g.State, len(g.Members), len(owners), want, m.out.String())
 	}
 }
 

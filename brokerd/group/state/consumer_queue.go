@@ -101,7 +101,8 @@ func callBytes(c *machine.Call) int {
 	size := consumer.MemberOverhead + len(c.ClientID)
 	switch req := c.Request.(type) {
 	case *consumer.Heartbeat:
-		size += len(req.Group) + len(req.MemberID) + len(text(req.InstanceID)) + len(text(req.RackID)) + len(text(req.SubscribedTopicRegex))
+		size += len(req.Group) + len(req.MemberID) + len(text(req.InstanceID)) +
+			len(text(req.RackID)) + len(text(req.SubscribedTopicRegex))
 		for _, name := range req.SubscribedTopicNames {
 			size += protocolOverhead + len(name)
 		}

@@ -57,7 +57,8 @@ func (w *world) setTopic(name string, partitions int32) {
 		id, have = t.ID(), t.NumPartitions()
 	} else {
 		w.topicNames[id] = name
-		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: name, TopicId: id.Bytes()}}})
+		records = append(records,
+			&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: name, TopicId: id.Bytes()}}})
 	}
 	for i := have; i < partitions; i++ {
 		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
@@ -65,7 +66,8 @@ func (w *world) setTopic(name string, partitions int32) {
 		}}})
 	}
 	if partitions == 0 {
-		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_RemoveTopic{RemoveTopic: &metadatav1.RemoveTopic{TopicId: id.Bytes()}}})
+		records = append(records,
+			&metadatav1.Record{Kind: &metadatav1.Record_RemoveTopic{RemoveTopic: &metadatav1.RemoveTopic{TopicId: id.Bytes()}}})
 	}
 	img, _, err := fsm.FoldBatches(w.image, []*metadatav1.Batch{{TimeMs: 1, Records: records}}, 1)
 	if err != nil {
@@ -93,7 +95,8 @@ func (w *world) setConsumer(key, value string) {
 	case "members":
 		cfg.MembersMax = w.number(value)
 	case "policy":
-		cfg.NoUpgrade, cfg.NoDowngrade = value == "disabled" || value == "downgrade", value == "disabled" || value == "upgrade"
+		cfg.NoUpgrade, cfg.NoDowngrade = value == "disabled" ||
+			value == "downgrade", value == "disabled" || value == "upgrade"
 	default:
 		w.t.Fatalf("unknown setting %s", key)
 	}
@@ -132,7 +135,8 @@ func (w *world) cmdBeat(d *datadriven.TestData, words []string) {
 				req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 			}
 			for _, t := range w.partitionList(value) {
-				req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: w.topicID(t.Topic), Partitions: t.Partitions})
+				req.Topics = append(req.Topics,
+					kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: w.topicID(t.Topic), Partitions: t.Partitions})
 			}
 		case "topics":
 			if req.SubscribedTopicNames = nil; value != "null" {
@@ -236,9 +240,10 @@ func (w *world) hearBeat(client string, r *kmsg.ConsumerGroupHeartbeatResponse) 
 		line += " id=" + w.name(*r.MemberID)
 	}
 	if r.Assignment != nil {
-		line += " assignment=" + listText(r.Assignment.Topics, func(t kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic) (string, []int32) {
-			return w.topicNames[t.TopicID], t.Partitions
-		})
+		line += " assignment=" +
+			listText(r.Assignment.Topics, func(t kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic) (string, []int32) {
+				return w.topicNames[t.TopicID], t.Partitions
+			})
 	}
 	w.say("%s", line)
 }
@@ -251,7 +256,8 @@ func (w *world) hearMembers(g kmsg.ConsumerGroupDescribeResponseGroup) {
 	w.say("%s %s epoch=%d target=%d %s", g.Group, g.State, g.Epoch, g.AssignmentEpoch, g.AssignorName)
 	split := func(t kmsg.AssignmentTopicPartition) (string, []int32) { return t.Topic, t.Partitions }
 	for _, m := range g.Members {
-		w.say("  %s epoch=%d owns=%s target=%s%s", w.name(m.MemberID), m.MemberEpoch, listText(m.Assignment.TopicPartitions, split),
+		w.say("  %s epoch=%d owns=%s target=%s%s",
+			w.name(m.MemberID), m.MemberEpoch, listText(m.Assignment.TopicPartitions, split),
 			listText(m.TargetAssignment.TopicPartitions, split), map[int8]string{0: " classic"}[m.MemberType])
 	}
 }

@@ -48,7 +48,8 @@ func TestTheCostOfAHeartbeatDoesNotGrowWithTheGroup(t *testing.T) {
 	allocations := func(members int) (idle, writing float64) {
 		w := largeGroup(t, members)
 		idle = testing.AllocsPerRun(20, func() {
-			w.groups.Handle(w.now, &machine.Call{Request: plainBeat("g", "m1", w.generations["m1"]), ClientID: "m1", Host: "/10.0.0.1"})
+			w.groups.Handle(w.now,
+				&machine.Call{Request: plainBeat("g", "m1", w.generations["m1"]), ClientID: "m1", Host: "/10.0.0.1"})
 		})
 		req := plainBeat("g", "m1", w.generations["m1"])
 		writing = testing.AllocsPerRun(20, func() {
@@ -60,7 +61,8 @@ func TestTheCostOfAHeartbeatDoesNotGrowWithTheGroup(t *testing.T) {
 	}
 	idleSmall, writingSmall := allocations(5)
 	if idle, writing := allocations(1000); idle > idleSmall || writing > writingSmall {
-		t.Fatalf("a heartbeat allocates %v times, or %v with a write; with 5 members it is %v and %v", idle, writing, idleSmall, writingSmall)
+		t.Fatalf("a heartbeat allocates %v times, or %v with a write; with 5 members it is %v and %v",
+			idle, writing, idleSmall, writingSmall)
 	}
 }
 
@@ -231,7 +233,8 @@ func TestManyMembersExpireInSeveralWrites(t *testing.T) {
 		w.jobs = nil
 	}
 	now := w.now.Add(time.Minute)
-	for e := w.groups.Tick(now); len(e.Writes) > 0; e = w.groups.CompleteWrite(now, e.Writes[0], machine.Outcome{InLog: true}) {
+	for e := w.groups.Tick(now); len(e.Writes) > 0; e = w.groups.CompleteWrite(now,
+		e.Writes[0], machine.Outcome{InLog: true}) {
 		size := 0
 		for _, r := range e.Writes[0].Records {
 			size += len(r.Key) + len(r.Value)
@@ -253,12 +256,18 @@ func TestOversizedHeartbeatsAreRefused(t *testing.T) {
 	}{
 		"member id": {func(h *consumer.Heartbeat) { h.MemberID = strings.Repeat("x", 1<<15) }, kerr.InvalidRequest},
 		"topics":    {func(h *consumer.Heartbeat) { h.SubscribedTopicNames = []string{strings.Repeat("x", 5<<20)} }, kerr.InvalidRequest},
-		"regex":     {func(h *consumer.Heartbeat) { h.SubscribedTopicRegex = new(strings.Repeat("x", 9<<10)) }, kerr.InvalidRegularExpression},
+		"regex": {func(h *consumer.Heartbeat) {
+			h.SubscribedTopicRegex = new(strings.Repeat("x", 9<<10))
+		}, kerr.InvalidRegularExpression},
 		"ranges": {func(h *consumer.Heartbeat) {
 			h.SubscribedTopicRegex = new("(?i)" + strings.Repeat("[B-\U0001e942]", 1000))
 		}, kerr.InvalidRegularExpression},
-		"escapes": {func(h *consumer.Heartbeat) { h.SubscribedTopicRegex = new(strings.Repeat(`\pL\PL\x{100}`, 3)) }, kerr.InvalidRegularExpression},
-		"repeats": {func(h *consumer.Heartbeat) { h.SubscribedTopicRegex = new(strings.Repeat("x{1000}", 17)) }, kerr.InvalidRegularExpression},
+		"escapes": {func(h *consumer.Heartbeat) {
+			h.SubscribedTopicRegex = new(strings.Repeat(`\pL\PL\x{100}`, 3))
+		}, kerr.InvalidRegularExpression},
+		"repeats": {func(h *consumer.Heartbeat) {
+			h.SubscribedTopicRegex = new(strings.Repeat("x{1000}", 17))
+		}, kerr.InvalidRegularExpression},
 	} {
 		req := joinBeat("g", "a")
 		c.change(req)
@@ -299,7 +308,8 @@ func TestCountsFollowTheGroups(t *testing.T) {
 	w := newWorld(t)
 	var sum consumer.Counts
 	w.groups.limits.Consumer.Count = func(c consumer.Counts) {
-		sum = consumer.Counts{Groups: sum.Groups + c.Groups, Members: sum.Members + c.Members, Assignments: sum.Assignments + c.Assignments, Expired: sum.Expired + c.Expired}
+		sum = consumer.Counts{Groups: sum.Groups + c.Groups, Members: sum.Members +
+			c.Members, Assignments: sum.Assignments + c.Assignments, Expired: sum.Expired + c.Expired}
 	}
 	w.beat(joinBeat("g", "a"))
 	w.wait(30 * time.Second)

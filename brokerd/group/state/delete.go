@@ -59,8 +59,8 @@ func (g *group) has(p Partition) bool {
 // changing reports whether the partition has a pending offset or a write in flight.
 func (g *group) changing(p Partition) bool { return g.committing[p].all > 0 || len(g.undecided[p]) > 0 }
 
-// writeTombstones deletes the offsets of partitions, and also the group's records if whole is set. done runs immediately
-// if there is nothing to delete.
+// writeTombstones deletes the offsets of partitions, and also the group's records if whole is set. done runs
+// immediately if there is nothing to delete.
 func (s *Groups) writeTombstones(g *group, partitions []Partition, whole bool, done func(*kerr.Error)) {
 	var records []machine.Record
 	for _, p := range partitions {

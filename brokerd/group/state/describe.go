@@ -43,7 +43,8 @@ func (g *group) describe(out *kmsg.DescribeGroupsResponseGroup) {
 		entry.MemberID, entry.InstanceID, entry.ClientID, entry.ClientHost = m.id, nullable(m.instance), m.clientID, m.host
 		entry.ProtocolMetadata, entry.MemberAssignment = []byte{}, []byte{}
 		if g.phase == stable {
-			entry.ProtocolMetadata, entry.MemberAssignment = append(entry.ProtocolMetadata, m.metadataFor(g.protocol)...), append(entry.MemberAssignment, m.assignment...)
+			entry.ProtocolMetadata, entry.MemberAssignment = append(entry.ProtocolMetadata,
+				m.metadataFor(g.protocol)...), append(entry.MemberAssignment, m.assignment...)
 		}
 		out.Members = append(out.Members, entry)
 	}

@@ -1,6 +1,6 @@
 // Package state implements Kafka's consumer groups as a deterministic state machine: committed offsets, and the members
-// and rebalances of the classic protocol (KIP-62, KIP-345, KIP-394). Package consumer has the members of a KIP-848 group,
-// and the files consumer_*.go connect it.
+// and rebalances of the classic protocol (KIP-62, KIP-345, KIP-394). Package consumer has the members of a KIP-848
+// group, and the files consumer_*.go connect it.
 //
 // [Groups] holds the groups of one partition of __consumer_offsets. One goroutine of package shard feeds it requests,
 // the current time and write results, and carries out the returned effects. The package has no clock, lock or I/O of

@@ -14,12 +14,17 @@ import (
 // FuzzLoad loads arbitrary records. Loading must not panic, and a decoded record must survive a round trip.
 func FuzzLoad(f *testing.F) {
 	now := time.Unix(1_900_000_000, 0)
-	offset := offsetRecord("g", Partition{"foo", 1}, &Offset{Offset: 5, LeaderEpoch: 2, Metadata: "m", TopicID: [16]byte{7}, CommittedMs: 1, ExpiresMs: -1})
+	offset := offsetRecord("g", Partition{"foo", 1},
+		&Offset{Offset: 5, LeaderEpoch: 2, Metadata: "m", TopicID: [16]byte{7}, CommittedMs: 1, ExpiresMs: -1})
 	g := newGroup("g", now)
 	g.protocolType, g.protocol, g.generation = consumerType, "range", 3
-	g.add(&member{id: "a", instance: "one", session: time.Second, protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte("x")}}})
+	g.add(&member{
+		id: "a", instance: "one", session: time.Second,
+		protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte("x")}},
+	})
 	whole := g.record(now, map[string][]byte{"a": []byte("y")})
-	for _, r := range []machine.Record{offset, whole, groupTombstone("g"), offsetRecord("g", Partition{"foo", 1}, nil), {Key: []byte{0, 3}, Value: []byte{1}}} {
+	for _, r := range []machine.Record{offset, whole, groupTombstone("g"), offsetRecord("g", Partition{"foo", 1},
+		nil), {Key: []byte{0, 3}, Value: []byte{1}}} {
 		f.Add(r.Key, r.Value, r.Value != nil)
 	}
 	w := newWorld(f)

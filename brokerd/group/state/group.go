@@ -85,7 +85,8 @@ type group struct {
 
 func newGroup(id string, now time.Time) *group {
 	return &group{
-		id: id, phase: empty, since: now, members: map[string]*member{}, static: map[string]string{}, pending: map[string]pendingMember{},
+		id: id, phase: empty, since: now, members: map[string]*member{},
+		static: map[string]string{}, pending: map[string]pendingMember{},
 		offsets: map[Partition]Offset{}, committing: map[Partition]inFlight{},
 	}
 }

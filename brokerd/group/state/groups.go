@@ -214,7 +214,8 @@ type Limits struct {
 	MembersMax int
 	// MetadataBytesMax bounds the metadata of a committed offset (offset.metadata.max.bytes). Default 4096.
 	MetadataBytesMax int
-	// OffsetRetention is how long the offsets of a group without members are kept (offsets.retention.minutes). Default 7 days.
+	// OffsetRetention is how long the offsets of a group without members are kept (offsets.retention.minutes).
+	// Default 7 days.
 	OffsetRetention time.Duration
 	// CleanupInterval is how often expired offsets are deleted (offsets.retention.check.interval.ms). Default 10
 	// minutes.

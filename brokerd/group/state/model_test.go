@@ -119,7 +119,8 @@ func (m *model) sync(client string) {
 	req.Version, req.Group, req.MemberID, req.Generation, req.InstanceID = 5, "g", m.last[client], m.generations[client], instanceOf(client)
 	for _, member := range m.rosters[client] {
 		text := fmt.Sprintf("%d %s %s", req.Generation, req.MemberID, member.MemberID)
-		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: member.MemberID, MemberAssignment: []byte(text)})
+		req.GroupAssignment = append(req.GroupAssignment,
+			kmsg.SyncGroupRequestGroupAssignment{MemberID: member.MemberID, MemberAssignment: []byte(text)})
 	}
 	m.ask(client, req)
 }
@@ -143,7 +144,9 @@ func (m *model) beat(client string) {
 
 func (m *model) leave(client string) {
 	req := kmsg.NewPtrLeaveGroupRequest()
-	req.Version, req.Group, req.Members = 5, "g", []kmsg.LeaveGroupRequestMember{{MemberID: m.last[client], InstanceID: instanceOf(client)}}
+	req.Version, req.Group, req.Members = 5, "g", []kmsg.LeaveGroupRequestMember{
+		{MemberID: m.last[client], InstanceID: instanceOf(client)},
+	}
 	m.ask(client, req)
 }
 

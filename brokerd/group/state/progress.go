@@ -9,8 +9,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
-// progressOffsetsMax is the number of offsets after which a [ProgressResult] accepts no more groups. Copying them delays
-// heartbeats by less than a millisecond.
+// progressOffsetsMax is the number of offsets after which a [ProgressResult] accepts no more groups. Copying them
+// delays heartbeats by less than a millisecond.
 const progressOffsetsMax = 4096
 
 // Progress is the request for a copy of the committed offsets of many groups. Its response is a [ProgressResult].
@@ -61,7 +61,8 @@ func (g *group) progress() GroupProgress {
 		out.Members = g.consumer.NumMembers()
 	}
 	for p, o := range g.offsets {
-		out.Offsets = append(out.Offsets, Committed{Partition: p, TopicID: o.TopicID, Offset: o.Offset, CommittedMs: o.CommittedMs})
+		out.Offsets = append(out.Offsets,
+			Committed{Partition: p, TopicID: o.TopicID, Offset: o.Offset, CommittedMs: o.CommittedMs})
 	}
 	return out
 }

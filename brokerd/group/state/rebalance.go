@@ -91,7 +91,8 @@ func (s *Groups) completeJoin(g *group) {
 	}
 	members := g.inOrder()
 	if !g.leaderJoined(members) && len(members) > 0 {
-		g.joinBy = s.now.Add(max(g.rebalanceTimeout(), joinRecheckMin)) // no member can lead: wait for a rejoin or session expiry
+		// No member can lead: wait for a rejoin or session expiry.
+		g.joinBy = s.now.Add(max(g.rebalanceTimeout(), joinRecheckMin))
 		s.arm(g, g.joinBy)
 		return
 	}
@@ -101,7 +102,8 @@ func (s *Groups) completeJoin(g *group) {
 		g.protocol = ""
 		g.enter(empty, s.now)
 		if g.recorded || g.writes > 0 { // otherwise the log has no members to clear
-			s.write(g, []machine.Record{g.record(s.now, nil)}, func(*kerr.Error) {}) // on failure, the next coordinator expires them again
+			// on failure, the next coordinator expires them again
+			s.write(g, []machine.Record{g.record(s.now, nil)}, func(*kerr.Error) {})
 		}
 		s.dropIfUnused(g)
 		return

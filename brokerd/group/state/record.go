@@ -73,7 +73,8 @@ func offsetRecord(group string, p Partition, o *Offset) machine.Record {
 		return r
 	}
 	value := kmsg.OffsetCommitValue{
-		Version: offsetValue, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata, CommitTimestamp: o.CommittedMs,
+		Version: offsetValue, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch,
+		Metadata: o.Metadata, CommitTimestamp: o.CommittedMs,
 		TopicID: o.TopicID,
 	}
 	if o.ExpiresMs >= 0 {

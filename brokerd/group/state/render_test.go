@@ -96,7 +96,8 @@ func (w *world) hearJoined(client string, r *kmsg.JoinGroupResponse) {
 		return
 	}
 	w.last[client], w.generations[client] = r.MemberID, r.Generation
-	line := fmt.Sprintf("%s: joined as %s generation=%d protocol=%s leader=%s", client, w.name(r.MemberID), r.Generation, *r.Protocol, w.name(r.LeaderID))
+	line := fmt.Sprintf("%s: joined as %s generation=%d protocol=%s leader=%s",
+		client, w.name(r.MemberID), r.Generation, *r.Protocol, w.name(r.LeaderID))
 	if r.SkipAssignment {
 		line += " skip"
 	}
@@ -162,7 +163,8 @@ func (s *Groups) check(t tester) {
 		if _, ok := g.members[g.leader]; ok == (g.leader == "") || len(g.members) > 0 && !ok {
 			t.Errorf("group %s with %d members has leader %q", id, len(g.members), g.leader)
 		}
-		if g.phase == empty && len(g.members) > 0 || (g.phase == stable || g.phase == completingRebalance) && len(g.members) == 0 {
+		if g.phase == empty && len(g.members) > 0 ||
+			(g.phase == stable || g.phase == completingRebalance) && len(g.members) == 0 {
 			t.Errorf("group %s is %s with %d members", id, g.phase, len(g.members))
 		}
 		for instance, member := range g.static {
@@ -171,8 +173,10 @@ func (s *Groups) check(t tester) {
 			}
 		}
 		for _, m := range g.members {
-			if m.joining != nil && m.syncing != nil || m.joining != nil && g.phase != preparingRebalance && g.phase != stable || m.syncing != nil && g.phase != completingRebalance {
-				t.Errorf("group %s is %s and member %s waits: to join %t, to sync %t", id, g.phase, m.id, m.joining != nil, m.syncing != nil)
+			if m.joining != nil && m.syncing != nil || m.joining != nil && g.phase != preparingRebalance && g.phase != stable ||
+				m.syncing != nil && g.phase != completingRebalance {
+				t.Errorf("group %s is %s and member %s waits: to join %t, to sync %t",
+					id, g.phase, m.id, m.joining != nil, m.syncing != nil)
 			}
 		}
 		if at, due := g.nextDeadline(); due && !g.deciding && (g.At().IsZero() || g.At().After(at)) {

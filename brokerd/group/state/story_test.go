@@ -71,7 +71,8 @@ type world struct {
 func newWorld(t tester) *world {
 	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	w := &world{
-		t: t, now: start, start: start, limits: Limits{}.WithDefaults(), last: map[string]string{}, calls: map[*machine.Call]string{},
+		t: t, now: start, start: start, limits: Limits{}.WithDefaults(),
+		last: map[string]string{}, calls: map[*machine.Call]string{},
 		names: map[string]string{}, given: map[string]int{}, generations: map[string]int32{},
 	}
 	w.senders = shard.NewSenders(1 << 20)
@@ -103,8 +104,10 @@ func (w *world) run(d *datadriven.TestData) string {
 		}
 	}
 	commands := map[string]func(*datadriven.TestData, []string){
-		"set": w.cmdSet, "join": w.cmdJoin, "sync": w.cmdSync, "heartbeat": w.cmdHeartbeat, "leave": w.cmdLeave, "commit": w.cmdCommit,
-		"offsets": w.cmdOffsets, "describe": w.cmdDescribe, "list": w.cmdList, "delete": w.cmdDelete, "delete-offsets": w.cmdDeleteOffsets,
+		"set": w.cmdSet, "join": w.cmdJoin, "sync": w.cmdSync,
+		"heartbeat": w.cmdHeartbeat, "leave": w.cmdLeave, "commit": w.cmdCommit,
+		"offsets": w.cmdOffsets, "describe": w.cmdDescribe, "list": w.cmdList,
+		"delete": w.cmdDelete, "delete-offsets": w.cmdDeleteOffsets,
 		"wait": w.cmdWait, "failover": w.cmdFailover, "log": w.cmdLog, "txn-commit": w.cmdTxnCommit, "marker": w.cmdMarker,
 		"topic": w.cmdTopic, "beat": w.cmdBeat, "members": w.cmdMembers, "resolve": w.cmdResolve, "give-up": w.cmdGiveUp,
 	}
@@ -146,7 +149,8 @@ func (w *world) cmdSet(d *datadriven.TestData, _ []string) {
 	}
 }
 
-// cmdJoin: join GROUP CLIENT [protocols=range,sticky] [topics=foo] [session=10s] [rebalance=60s] [instance=i] [version=9] [id=a.1].
+// cmdJoin: join GROUP CLIENT [protocols=range,sticky] [topics=foo] [session=10s] [rebalance=60s] [instance=i]
+// [version=9] [id=a.1].
 func (w *world) cmdJoin(d *datadriven.TestData, words []string) {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version = int16(w.number(option(d, "version", "9")))
@@ -172,7 +176,8 @@ func (w *world) cmdSync(d *datadriven.TestData, words []string) {
 	req.InstanceID = nullable(option(d, "instance", ""))
 	for _, a := range d.CmdArgs {
 		if id, ok := w.idNamed(a.Key); ok && len(a.Vals) == 1 {
-			req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: id, MemberAssignment: w.assignmentBytes(a.Vals[0])})
+			req.GroupAssignment = append(req.GroupAssignment,
+				kmsg.SyncGroupRequestGroupAssignment{MemberID: id, MemberAssignment: w.assignmentBytes(a.Vals[0])})
 		}
 	}
 	w.ask(words[1], req)
@@ -204,7 +209,9 @@ func (w *world) cmdCommit(d *datadriven.TestData, words []string) {
 			p := kmsg.NewOffsetCommitRequestTopicPartition()
 			p.Partition, p.Offset = int32(w.number(partition)), int64(w.number(a.Vals[0]))
 			p.Metadata = kmsg.StringPtr(strings.Repeat("x", w.number(option(d, "metadata", "0"))))
-			req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: topic, TopicID: w.topicID(topic), Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}})
+			req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{
+				Topic: topic, TopicID: w.topicID(topic), Partitions: []kmsg.OffsetCommitRequestTopicPartition{p},
+			})
 		}
 	}
 	w.ask(words[1], req)
@@ -220,7 +227,8 @@ func (w *world) cmdOffsets(d *datadriven.TestData, words []string) {
 	req.RequireStable = d != nil && d.HasArg("stable")
 	for _, word := range words[1:] {
 		topic, partition, _ := strings.Cut(word, "/")
-		req.Groups[0].Topics = append(req.Groups[0].Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: topic, Partitions: []int32{int32(w.number(partition))}})
+		req.Groups[0].Topics = append(req.Groups[0].Topics,
+			kmsg.OffsetFetchRequestGroupTopic{Topic: topic, Partitions: []int32{int32(w.number(partition))}})
 	}
 	w.ask("", req)
 }
@@ -319,7 +327,8 @@ func (w *world) completeWrites() {
 			}
 			w.sayRecords(next.Records)
 		}
-		w.act(w.groups.CompleteWrite(w.now, next, machine.Outcome{InLog: w.refusal == nil, Offset: first, Refusal: w.refusal}))
+		w.act(w.groups.CompleteWrite(w.now, next,
+			machine.Outcome{InLog: w.refusal == nil, Offset: first, Refusal: w.refusal}))
 	}
 }
 

@@ -16,7 +16,8 @@ func (s *Groups) sync(c *machine.Call, req *kmsg.SyncGroupRequest) {
 	g, m, refusal := s.member(req.Group, req.MemberID, req.InstanceID, req.Generation)
 	switch {
 	case refusal != nil:
-	case req.ProtocolType != nil && *req.ProtocolType != g.protocolType, req.Protocol != nil && *req.Protocol != g.protocol:
+	case req.ProtocolType != nil && *req.ProtocolType != g.protocolType,
+		req.Protocol != nil && *req.Protocol != g.protocol:
 		refusal = kerr.InconsistentGroupProtocol
 	case g.phase == preparingRebalance:
 		refusal = kerr.RebalanceInProgress

@@ -36,7 +36,8 @@ type Marker struct {
 // NewMarker returns the request to write m.
 func NewMarker(m recordbatch.Marker, from partlog.MarkerSource) *Marker {
 	return &Marker{txn: machine.Transaction{
-		ProducerID: m.ProducerID, ProducerEpoch: m.ProducerEpoch, Marker: true, Commit: m.Commit, CoordinatorEpoch: m.CoordinatorEpoch, Source: from,
+		ProducerID: m.ProducerID, ProducerEpoch: m.ProducerEpoch, Marker: true,
+		Commit: m.Commit, CoordinatorEpoch: m.CoordinatorEpoch, Source: from,
 	}}
 }
 
@@ -69,7 +70,8 @@ func (s *Groups) commitInTransaction(c *machine.Call, req *TxnCommit) {
 // plainCommit converts a request to an OffsetCommit, so that both follow the same rules.
 func plainCommit(req *kmsg.TxnOffsetCommitRequest) *kmsg.OffsetCommitRequest {
 	plain := &kmsg.OffsetCommitRequest{
-		Version: memberEpochVersion, Group: req.Group, Generation: req.Generation, MemberID: req.MemberID, InstanceID: req.InstanceID,
+		Version: memberEpochVersion, Group: req.Group, Generation: req.Generation,
+		MemberID: req.MemberID, InstanceID: req.InstanceID,
 	}
 	for _, t := range req.Topics {
 		topic := kmsg.OffsetCommitRequestTopic{Topic: t.Topic, TopicID: t.TopicID}
@@ -90,7 +92,8 @@ func txnResponse(req *kmsg.TxnOffsetCommitRequest, topics []kmsg.OffsetCommitRes
 		topic := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
 		for _, p := range t.Partitions {
 			switch code := p.ErrorCode; {
-			case req.Version < txnMemberEpochVersion && (code == kerr.GroupIDNotFound.Code || code == kerr.StaleMemberEpoch.Code):
+			case req.Version < txnMemberEpochVersion &&
+				(code == kerr.GroupIDNotFound.Code || code == kerr.StaleMemberEpoch.Code):
 				p.ErrorCode = kerr.IllegalGeneration.Code
 			case req.Version < txnAbortableVersion && code == kerr.TransactionAbortable.Code:
 				p.ErrorCode = kerr.InvalidTxnState.Code

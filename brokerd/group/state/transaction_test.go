@@ -22,11 +22,13 @@ func (w *world) cmdTxnCommit(d *datadriven.TestData, words []string) {
 	req.Version = int16(w.number(option(d, "version", "5")))
 	req.Group, req.MemberID, req.Generation = words[0], w.idOf(d, words[1]), w.generation(d, words[1])
 	req.InstanceID = nullable(option(d, "instance", ""))
-	req.ProducerID, req.ProducerEpoch = int64(w.number(option(d, "producer", "1"))), int16(w.number(option(d, "epoch", "0")))
+	req.ProducerID, req.ProducerEpoch = int64(w.number(option(d,
+		"producer", "1"))), int16(w.number(option(d, "epoch", "0")))
 	for _, a := range d.CmdArgs {
 		if topic, partition, ok := strings.Cut(a.Key, "/"); ok {
 			p := kmsg.TxnOffsetCommitRequestTopicPartition{Partition: int32(w.number(partition)), Offset: int64(w.number(a.Vals[0]))}
-			req.Topics = append(req.Topics, kmsg.TxnOffsetCommitRequestTopic{Topic: topic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{p}})
+			req.Topics = append(req.Topics,
+				kmsg.TxnOffsetCommitRequestTopic{Topic: topic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{p}})
 		}
 	}
 	c := &machine.Call{Request: &TxnCommit{TxnOffsetCommitRequest: req}, Connection: uint64(w.number(option(d, "connection", "1")))}
@@ -60,7 +62,8 @@ func (s *Groups) checkTransactions(t tester) map[string]int {
 		}
 	}
 	if pending != 0 || offsets != s.offsets {
-		t.Errorf("groups and transactions differ by %d pending offsets; %d offsets are counted as %d", pending, offsets, s.offsets)
+		t.Errorf("groups and transactions differ by %d pending offsets; %d offsets are counted as %d",
+			pending, offsets, s.offsets)
 	}
 	return bytes
 }
@@ -71,7 +74,8 @@ func TestOffsetsFollowTheLog(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		for i := range rapid.IntRange(1, 40).Draw(t, "steps") {
-			group, partition, producer := rapid.SampledFrom([]string{"g", "h"}).Draw(t, "group"), rapid.IntRange(0, 1).Draw(t, "partition"), rapid.IntRange(1, 2).Draw(t, "producer")
+			group, partition, producer := rapid.SampledFrom([]string{"g", "h"}).Draw(t,
+				"group"), rapid.IntRange(0, 1).Draw(t, "partition"), rapid.IntRange(1, 2).Draw(t, "producer")
 			line := rapid.SampledFrom([]string{
 				"txn-commit %[1]s a foo/%[2]d=%[3]d producer=%[4]d", "marker commit producer=%[4]d", "marker abort producer=%[4]d",
 				"commit %[1]s a foo/%[2]d=%[3]d", "delete-offsets %[1]s foo/%[2]d", "delete %[1]s",

@@ -135,8 +135,8 @@ func (c *CrashFS) TornPowerCut(rnd *rand.Rand) *CrashFS {
 	return c.after(func(n int) int { return rnd.IntN(n + 1) }, func(n *inode) []byte { return n.tornPrefix(rnd) })
 }
 
-// ScatteredPowerCut returns the disk after a power cut that keeps a random subset of the sectors of the unsynced writes. The
-// other sectors have their old content.
+// ScatteredPowerCut returns the disk after a power cut that keeps a random subset of the sectors of the unsynced
+// writes. The other sectors have their old content.
 func (c *CrashFS) ScatteredPowerCut(rnd *rand.Rand) *CrashFS {
 	return c.after(func(n int) int { return rnd.IntN(n + 1) }, func(n *inode) []byte { return n.someSectors(rnd) })
 }

@@ -70,7 +70,8 @@ func (s *Transactions) serveAdditions(e *entry) {
 		// A client's addition is always written. On a coordinator that has been replaced, the open transaction can be an
 		// earlier one that is decided. A TV1 producer would then append before that one's marker, and the write fails there.
 		_, fromBroker := w.call.Request.(*VerifyRequest)
-		if fromBroker && st.phase == ongoing && !slices.ContainsFunc(w.partitions, func(p partition) bool { return !st.has(p) }) {
+		if fromBroker && st.phase == ongoing &&
+			!slices.ContainsFunc(w.partitions, func(p partition) bool { return !st.has(p) }) {
 			s.reply(w.call, s.success(w.call.Request, st.current()))
 			continue
 		}

@@ -27,7 +27,8 @@ func (s *Transactions) describe(c *machine.Call, req *kmsg.DescribeTransactionsR
 		TimeoutMillis: st.timeoutMs, StartTimestamp: st.startMs,
 	}
 	for first, numbers := range byTopic(st.partitions) {
-		out.Topics = append(out.Topics, kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: first.topic, Partitions: numbers})
+		out.Topics = append(out.Topics,
+			kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: first.topic, Partitions: numbers})
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeTransactionsResponse)
 	resp.TransactionStates = append(resp.TransactionStates, out)

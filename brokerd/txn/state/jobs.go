@@ -43,7 +43,8 @@ type ProducerIDJob struct {
 func (s *Transactions) sendMarkers(e *entry) {
 	job := &MarkersJob{TransactionalID: e.id, TimedOut: e.timedOut, Decision: Decision{
 		ProducerID: e.producerID, ProducerEpoch: e.epoch, Commit: e.phase == prepareCommit, TV2: e.raised,
-		CoordinatorEpoch: s.cfg.CoordinatorEpoch, PrepareOffset: e.offset, Partitions: make([]fsm.PartitionID, len(e.partitions)),
+		CoordinatorEpoch: s.cfg.CoordinatorEpoch, PrepareOffset: e.offset, Partitions: make([]fsm.PartitionID,
+			len(e.partitions)),
 	}}
 	for i, p := range e.partitions {
 		job.Partitions[i] = p.id

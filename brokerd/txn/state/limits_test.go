@@ -115,7 +115,8 @@ func TestWaitingCallsAreLimited(t *testing.T) {
 func TestLongIDIsRefused(t *testing.T) {
 	s := loaded(t, &testBudget{}, testImage(t))
 	for length, want := range map[int]int16{idLengthMax: 0, idLengthMax + 1: kerr.InvalidRequest.Code} {
-		_, replies := complete(s, testStart, s.Handle(testStart, &machine.Call{Request: initRequest(strings.Repeat("x", length), noProducer)}))
+		_, replies := complete(s, testStart,
+			s.Handle(testStart, &machine.Call{Request: initRequest(strings.Repeat("x", length), noProducer)}))
 		if code := replies[0].Response.(*kmsg.InitProducerIDResponse).ErrorCode; code != want {
 			t.Errorf("an id of %d bytes gets %s", length, codeName(code))
 		}
@@ -135,10 +136,12 @@ func TestRecordIsLimited(t *testing.T) {
 	}
 	s, p := loaded(t, &testBudget{}, img, "t"), producer{1, 0}
 	add := func(list []partition) *kerr.Error {
-		_, replies := complete(s, testStart, s.Handle(testStart, &machine.Call{Request: verifyRequest("t", p, true, list...)}))
+		_, replies := complete(s, testStart,
+			s.Handle(testStart, &machine.Call{Request: verifyRequest("t", p, true, list...)}))
 		return replies[0].Response.(*VerifyResponse).Refusal
 	}
-	if first, second := add(partitions[:3670]), add(partitions[3670:]); first != nil || second != kerr.TransactionAbortable {
+	first, second := add(partitions[:3670]), add(partitions[3670:])
+	if first != nil || second != kerr.TransactionAbortable {
 		t.Errorf("the additions get %v and %v", first, second)
 	}
 	r := s.Handle(testStart, &machine.Call{Request: endRequest("t", p, false, true)}).Writes[0].Records[0]
@@ -155,7 +158,8 @@ func BenchmarkTransaction(b *testing.B) {
 	s, p, writes := loaded(b, &testBudget{}, img, "t"), producer{1, 0}, 0
 	b.ReportAllocs()
 	for b.Loop() {
-		first, _ := complete(s, testStart, s.Handle(testStart, &machine.Call{Request: verifyRequest("t", p, true, partition)}))
+		first, _ := complete(s, testStart,
+			s.Handle(testStart, &machine.Call{Request: verifyRequest("t", p, true, partition)}))
 		second, replies := complete(s, testStart, s.Handle(testStart, &machine.Call{Request: endRequest("t", p, true, true)}))
 		resp := replies[0].Response.(*kmsg.EndTxnResponse)
 		p, writes = producer{resp.ProducerID, resp.ProducerEpoch}, writes+first+second

@@ -102,7 +102,9 @@ func (c *modelClient) succeeded(code int16) bool {
 	switch {
 	case code == 0:
 		c.operation = nil
-	case slices.Contains([]int16{kerr.ConcurrentTransactions.Code, kerr.CoordinatorLoadInProgress.Code, kerr.CoordinatorNotAvailable.Code}, code):
+	case slices.Contains([]int16{
+		kerr.ConcurrentTransactions.Code, kerr.CoordinatorLoadInProgress.Code, kerr.CoordinatorNotAvailable.Code,
+	}, code):
 	case c.txn == nil:
 		c.stopped = true
 	case c.tv2 && !c.txn.ending:
@@ -124,7 +126,8 @@ func (c *modelClient) initialize() {
 
 // adopt checks that a new epoch belongs to one client.
 func (c *modelClient) adopt(p producer) {
-	if p.epoch > lastEpoch || !c.producer.before(p) || slices.ContainsFunc(c.m.clients, func(other *modelClient) bool { return other.producer == p }) {
+	if p.epoch > lastEpoch || !c.producer.before(p) ||
+		slices.ContainsFunc(c.m.clients, func(other *modelClient) bool { return other.producer == p }) {
 		c.m.failf("I28: the producer %s gets %s, which is not a new epoch of its own", c.producer, p)
 	}
 	c.producer = p
@@ -179,7 +182,8 @@ func (c *modelClient) end(commit bool) {
 				return
 			}
 			c.txn, txn.confirmed = nil, true
-			if slices.ContainsFunc(txn.writes, func(w *modelWrite) bool { return w.marker == nil }) && !c.m.stored().phase.prepared() {
+			if slices.ContainsFunc(txn.writes, func(w *modelWrite) bool { return w.marker == nil }) &&
+				!c.m.stored().phase.prepared() {
 				c.m.failf("I26: EndTxn of %s succeeds, but the log has no decision", txn.producer)
 			}
 			if c.tv2 {

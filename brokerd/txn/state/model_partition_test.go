@@ -50,7 +50,8 @@ func (m *model) sendMarkers(job *MarkersJob, done func()) {
 		return
 	}
 	st := m.statuses[job.PrepareOffset]
-	if !st.phase.prepared() || job.Commit != (st.phase == prepareCommit) || st.current() != (producer{job.ProducerID, job.ProducerEpoch}) {
+	if !st.phase.prepared() || job.Commit != (st.phase == prepareCommit) ||
+		st.current() != (producer{job.ProducerID, job.ProducerEpoch}) {
 		m.failf("I26: markers %+v are sent for the record %+v", job.Decision, st)
 	}
 	if job.TimedOut {
@@ -113,7 +114,8 @@ func (m *model) checkTransaction(txn *modelTransaction, final bool) {
 		case w.marker.Commit && (!txn.ending || !txn.commit):
 			m.failf("I28: a transaction of %s commits, although its client has not asked for that", txn.producer)
 		case first != nil && first.PrepareOffset != w.marker.PrepareOffset:
-			m.failf("I28: a transaction of %s is torn between offsets %d and %d", txn.producer, first.PrepareOffset, w.marker.PrepareOffset)
+			m.failf("I28: a transaction of %s is torn between offsets %d and %d",
+				txn.producer, first.PrepareOffset, w.marker.PrepareOffset)
 		case txn.confirmed && w.marker.Commit != txn.commit:
 			m.failf("I28: a transaction of %s has the outcome that its client was not given", txn.producer)
 		case w.marker.Commit:

@@ -230,7 +230,8 @@ func (m *model) failover() {
 	}
 	m.coordinatorEpoch++
 	m.tracef("broker %d coordinates in epoch %d", m.leader, m.coordinatorEpoch)
-	b := &modelBroker{machine: New(testConfig(&m.budget, m.coordinatorEpoch, m.senders[m.leader])), calls: map[*machine.Call]func(kmsg.Response){}}
+	b := &modelBroker{machine: New(testConfig(&m.budget, m.coordinatorEpoch,
+		m.senders[m.leader])), calls: map[*machine.Call]func(kmsg.Response){}}
 	m.brokers[m.leader] = b
 	for offset, r := range m.log {
 		if err := b.machine.Load(machine.Stored{Record: r, Offset: int64(offset)}); err != nil {
@@ -309,7 +310,8 @@ func (m *model) commit(r machine.Record) {
 		m.failf("the record is malformed: %v", err)
 	case st.phase.prepared() && before.phase != ongoing:
 		m.failf("I26: %s follows %s", st.phase, before.phase)
-	case before.phase.prepared() && st.phase.completed() && st.current() == before.completed().current() && st.phase != before.completed().phase:
+	case before.phase.prepared() && st.phase.completed() &&
+		st.current() == before.completed().current() && st.phase != before.completed().phase:
 		m.failf("I26: %s follows %s", st.phase, before.phase)
 	case st.phase != dead && st.current().before(before.current()):
 		m.failf("I28: producer %s follows %s", st.current(), before.current())
@@ -338,7 +340,8 @@ func (m *model) finish() {
 		m.checkTransaction(txn, true)
 	}
 	b := m.brokers[m.leader]
-	if ids, open := b.machine.Size(); ids+open+len(b.calls) > 0 || b.machine.charged != [Accounts]int{} || !b.machine.Next().IsZero() {
+	ids, open := b.machine.Size()
+	if ids+open+len(b.calls) > 0 || b.machine.charged != [Accounts]int{} || !b.machine.Next().IsZero() {
 		m.failf("left over: %d ids, %d open transactions, %d calls, %v bytes", ids, open, len(b.calls), b.machine.charged)
 	}
 }

@@ -12,7 +12,8 @@ import (
 
 // fullStatus uses every field of a record.
 var fullStatus = status{
-	summary{producerID: 7, epoch: lastEpoch + 1, retryID: 7, retryEpoch: lastEpoch, timeoutMs: 60_000, startMs: 1, updatedMs: 2, phase: prepareCommit},
+	summary{producerID: 7, epoch: lastEpoch +
+		1, retryID: 7, retryEpoch: lastEpoch, timeoutMs: 60_000, startMs: 1, updatedMs: 2, phase: prepareCommit},
 	transaction{raised: true, nextID: 8, partitions: []partition{
 		{fsm.PartitionID{Topic: fsm.UUID{1}, Partition: 0}, "a"}, {fsm.PartitionID{Topic: fsm.UUID{1}, Partition: 3}, "a"},
 	}},
@@ -65,7 +66,8 @@ func FuzzLoad(f *testing.F) {
 		loadErr := s.Load(machine.Stored{Record: machine.Record{Key: key, Value: value}})
 		id, keyErr := decodeKey(key)
 		st, err := decodeValue(value)
-		if (loadErr != nil) != (keyErr != nil || err != nil) || keyErr == nil && err != nil && s.entries[id].phase != blocked {
+		if (loadErr != nil) != (keyErr != nil || err != nil) ||
+			keyErr == nil && err != nil && s.entries[id].phase != blocked {
 			t.Fatalf("Load returns %v, but the key has %v and the value %v", loadErr, keyErr, err)
 		}
 		if loadErr == nil {

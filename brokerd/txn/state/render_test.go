@@ -53,8 +53,10 @@ func (w *world) renderRecord(r machine.Record) string {
 }
 
 func (w *world) renderMarkers(job *MarkersJob) string {
-	text := fmt.Sprintf("markers: %s %s %s coordinator=%d prepare=%d", map[bool]string{true: "commit", false: "abort"}[job.Commit],
-		producer{job.ProducerID, job.ProducerEpoch}, map[bool]string{true: "TV2", false: "TV1"}[job.TV2], job.CoordinatorEpoch, job.PrepareOffset)
+	text := fmt.Sprintf("markers: %s %s %s coordinator=%d prepare=%d",
+		map[bool]string{true: "commit", false: "abort"}[job.Commit],
+		producer{job.ProducerID, job.ProducerEpoch},
+		map[bool]string{true: "TV2", false: "TV1"}[job.TV2], job.CoordinatorEpoch, job.PrepareOffset)
 	for _, id := range job.Partitions {
 		text += " " + w.partitionName(id)
 	}
@@ -80,7 +82,8 @@ func (w *world) renderResponse(r machine.Reply) string {
 		return codeName(resp.ErrorCode)
 	case *kmsg.AddPartitionsToTxnResponse:
 		for _, t := range resp.Topics {
-			parts = append(parts, fmt.Sprintf("%s-%d %s", t.Topic, t.Partitions[0].Partition, codeName(t.Partitions[0].ErrorCode)))
+			parts = append(parts,
+				fmt.Sprintf("%s-%d %s", t.Topic, t.Partitions[0].Partition, codeName(t.Partitions[0].ErrorCode)))
 		}
 	case *VerifyResponse:
 		for _, id := range r.To.Request.(*VerifyRequest).Partitions {

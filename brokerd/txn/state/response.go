@@ -45,7 +45,8 @@ func answer(request kmsg.Request, code int16, p producer) kmsg.Response {
 		resp.ErrorCode = code
 	case *kmsg.DescribeTransactionsResponse:
 		for _, id := range request.(*kmsg.DescribeTransactionsRequest).TransactionalIDs {
-			resp.TransactionStates = append(resp.TransactionStates, kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id, ErrorCode: code})
+			resp.TransactionStates = append(resp.TransactionStates,
+				kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id, ErrorCode: code})
 		}
 	}
 	return response

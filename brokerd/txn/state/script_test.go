@@ -82,7 +82,8 @@ type world struct {
 func newWorld(t *testing.T) *world {
 	w := &world{
 		senders: newSenders(),
-		t:       t, now: testStart, names: map[fsm.UUID]string{}, nextID: 7, held: map[string]bool{}, failing: map[string]bool{},
+		t:       t, now: testStart, names: map[fsm.UUID]string{},
+		nextID: 7, held: map[string]bool{}, failing: map[string]bool{},
 		commands: map[*machine.Call]string{},
 	}
 	w.setImage(testImage(t))
@@ -266,11 +267,14 @@ func (w *world) event(name string, c command) {
 		w.setImage(withTopic(w.t, w.image, c.words[0], 2))
 	case "delete":
 		topic, _ := w.image.TopicByName(c.words[0])
-		w.setImage(fold(w.t, w.image, &metadatav1.Record{Kind: &metadatav1.Record_RemoveTopic{RemoveTopic: &metadatav1.RemoveTopic{TopicId: topic.ID().Bytes()}}}))
+		w.setImage(fold(w.t, w.image, &metadatav1.Record{
+			Kind: &metadatav1.Record_RemoveTopic{RemoveTopic: &metadatav1.RemoveTopic{TopicId: topic.ID().Bytes()}},
+		}))
 	case "budget":
 		w.budget.full = [Accounts]bool{IDs: c.has("ids"), Work: c.has("work")}
 		ids, open := w.machine.Size()
-		w.printf("%d ids use %d bytes; %d open transactions and the calls use %d", ids, w.budget.used[IDs], open, w.budget.used[Work])
+		w.printf("%d ids use %d bytes; %d open transactions and the calls use %d",
+			ids, w.budget.used[IDs], open, w.budget.used[Work])
 	default:
 		w.t.Fatalf("unknown command %q", name)
 	}

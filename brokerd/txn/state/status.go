@@ -30,7 +30,8 @@ const (
 const Blocked = "Blocked"
 
 var phaseNames = []string{
-	"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence", Blocked,
+	"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit",
+	"CompleteAbort", "Dead", "PrepareEpochFence", Blocked,
 }
 
 func (p phase) String() string { return phaseNames[p] }

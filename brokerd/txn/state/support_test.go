@@ -53,9 +53,10 @@ func testImage(tb testing.TB) *fsm.Image {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	img = fold(tb, img, &metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{
-		BrokerId: 1, IncarnationId: id.Bytes(), BrokerEpoch: img.NextOffset(), Fenced: true,
-	}}})
+	img = fold(tb,
+		img, &metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{
+			BrokerId: 1, IncarnationId: id.Bytes(), BrokerEpoch: img.NextOffset(), Fenced: true,
+		}}})
 	return withTopic(tb, withTopic(tb, img, "a", 2), "b", 2)
 }
 
@@ -81,7 +82,8 @@ func initRequest(id string, p producer) *kmsg.InitProducerIDRequest {
 func addRequest(id string, p producer, partitions ...partition) *kmsg.AddPartitionsToTxnRequest {
 	req := &kmsg.AddPartitionsToTxnRequest{Version: 3, TransactionalID: id, ProducerID: p.id, ProducerEpoch: p.epoch}
 	for _, each := range partitions {
-		req.Topics = append(req.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: each.topic, Partitions: []int32{each.id.Partition}})
+		req.Topics = append(req.Topics,
+			kmsg.AddPartitionsToTxnRequestTopic{Topic: each.topic, Partitions: []int32{each.id.Partition}})
 	}
 	return req
 }

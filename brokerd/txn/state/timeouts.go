@@ -61,8 +61,8 @@ func (s *Transactions) maintenanceTime(e *entry) (at time.Time, ok bool) {
 	return at, true
 }
 
-// addsTooLate reports whether the oldest waiting call is an addition to a transaction that has timed out. The abort goes
-// first, because a client could otherwise keep the id busy with additions, and its transaction open.
+// addsTooLate reports whether the oldest waiting call is an addition to a transaction that has timed out. The abort
+// goes first, because a client could otherwise keep the id busy with additions, and its transaction open.
 func (s *Transactions) addsTooLate(e *entry) bool {
 	at, ok := s.maintenanceTime(e)
 	return ok && e.phase == ongoing && e.waiting[0].adds && !s.now.Before(at)

@@ -19,11 +19,13 @@ func TestBalanceShowsAndAppliesThePlan(t *testing.T) {
 		for n := range int32(3) {
 			topic.Assignments = append(topic.Assignments, &controllerv1.ReplicaAssignment{PartitionId: n, BrokerIds: []int32{1}})
 		}
-		if _, err := c.Controller().CreateTopics(t.Context(), &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}); err != nil {
+		if _, err := c.Controller().CreateTopics(t.Context(),
+			&controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second) // the brokers report the sizes
-		expectExit(t, k.command("balance status"), "", exit.CodeOK, "mode:     suggest\nrunning:  0 reassignments\nplan:     2 moves")
+		expectExit(t, k.command("balance status"), "", exit.CodeOK,
+			"mode:     suggest\nrunning:  0 reassignments\nplan:     2 moves")
 		expectExit(t, k.command("balance apply"), "--dry-run", exit.CodeOK, "dry run: would start 2 moves")
 		expectExit(t, k.command("balance status"), "", exit.CodeOK, "broker 1 has 3 replicas of orders")
 

@@ -32,7 +32,10 @@ func strayed(t *testing.T, confirmed bool) string {
 		if err := os.MkdirAll(store.PartitionDir(id), 0o750); err != nil {
 			t.Fatal(err)
 		}
-		taken := stray.Removal{Lineage: fsm.LineageID{Number: 2}, Offset: 7, At: time.Now().Add(-time.Duration(i) * 3 * time.Hour), Topic: stray.Topic{Name: name, Partitions: 1}}
+		taken := stray.Removal{
+			Lineage: fsm.LineageID{Number: 2}, Offset: 7, At: time.Now().Add(-time.Duration(i) * 3 * time.Hour),
+			Topic: stray.Topic{Name: name, Partitions: 1},
+		}
 		if _, err := store.Put(id, taken); err != nil {
 			t.Fatal(err)
 		}
@@ -81,11 +84,13 @@ func purge(t *testing.T, args ...string) (code int, list []purged, stderr string
 func TestPurgeDeletesOnlyWithYes(t *testing.T) {
 	dir := strayed(t, true)
 	for range 2 {
-		if code, list, stderr := purge(t, dir); code != exit.CodeOK || len(list) != 2 || list[0].Removed || !strings.Contains(stderr, "--yes") {
+		code, list, stderr := purge(t, dir)
+		if code != exit.CodeOK || len(list) != 2 || list[0].Removed || !strings.Contains(stderr, "--yes") {
 			t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 		}
 	}
-	if code, list, _ := purge(t, dir, "--older-than", "2h", "--yes"); code != exit.CodeOK || len(list) != 1 || list[0].Topic != "payments" || !list[0].Removed {
+	if code, list, _ := purge(t, dir, "--older-than", "2h", "--yes"); code != exit.CodeOK ||
+		len(list) != 1 || list[0].Topic != "payments" || !list[0].Removed {
 		t.Fatalf("exit %d, %+v", code, list)
 	}
 	if code, list, _ := purge(t, dir, "--topic", "payments", "--yes"); code != exit.CodeOK || len(list) != 0 {
@@ -103,14 +108,17 @@ func TestPurgeKeepsWhatIsLeftOfADamagedLog(t *testing.T) {
 	dir := strayed(t, true)
 	logs, _ := filepath.Glob(filepath.Join(dir, stray.Dir, "*"))
 	tail := stray.Tail{ID: fsm.PartitionID{Topic: fsm.UUID{15: 1}}, LeaderEpoch: stray.CutByRecovery, Since: time.Unix(1e9, 0)}
-	_, err := stray.SaveTail(vfs.OSFS{}, filepath.Join(dir, stray.Dir), tail, tail.LeaderEpoch, func(io.Writer) error { return nil })
+	_, err := stray.SaveTail(vfs.OSFS{}, filepath.Join(dir, stray.Dir),
+		tail, tail.LeaderEpoch, func(io.Writer) error { return nil })
 	if err := errors.Join(err, (&partlog.Damage{Err: partlog.ErrCorruptBatch}).Save(nil, logs[0])); err != nil {
 		t.Fatal(err)
 	}
-	if code, _, stderr := purge(t, dir, "--yes", "--force"); code != exit.CodeOK || !strings.Contains(stderr, "--damaged") {
+	if code, _, stderr := purge(t, dir, "--yes", "--force"); code != exit.CodeOK ||
+		!strings.Contains(stderr, "--damaged") {
 		t.Fatalf("exit %d, %s", code, stderr)
 	}
-	if code, list, _ := purge(t, dir, "--yes", "--damaged"); code != exit.CodeOK || len(list) != 2 || !list[0].Removed || !list[1].Removed {
+	if code, list, _ := purge(t, dir, "--yes", "--damaged"); code != exit.CodeOK ||
+		len(list) != 2 || !list[0].Removed || !list[1].Removed {
 		t.Fatalf("exit %d, %+v", code, list)
 	}
 }
@@ -124,7 +132,8 @@ func TestCommandsNameABrokerDirectoryOfADevelopmentBuild(t *testing.T) {
 	}
 	for _, args := range [][]string{{"broker", "purge", "--yes"}, {"snapshot", "save", filepath.Join(dir, "saved")}} {
 		code, _, stderr := skiff(t, append(args, "--data-dir", dir)...)
-		if code != exit.CodeFailed || !strings.Contains(stderr, "development build") || !strings.Contains(stderr, fsm.DevelopmentBuildFix) {
+		if code != exit.CodeFailed || !strings.Contains(stderr, "development build") ||
+			!strings.Contains(stderr, fsm.DevelopmentBuildFix) {
 			t.Errorf("%q: exit %d, %s", args, code, stderr)
 		}
 	}
@@ -133,7 +142,8 @@ func TestCommandsNameABrokerDirectoryOfADevelopmentBuild(t *testing.T) {
 // Before a restore is confirmed, purge deletes only with --force (I22).
 func TestPurgeRemovesNothingOfAnUnconfirmedCluster(t *testing.T) {
 	dir := strayed(t, false)
-	if code, list, stderr := purge(t, dir, "--yes"); code != exit.CodeFailed || len(list) != 0 || !strings.Contains(stderr, "not confirmed") || !strings.Contains(stderr, "skiff quorum confirm") {
+	if code, list, stderr := purge(t, dir, "--yes"); code != exit.CodeFailed || len(list) != 0 ||
+		!strings.Contains(stderr, "not confirmed") || !strings.Contains(stderr, "skiff quorum confirm") {
 		t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 	}
 	if code, list, _ := purge(t, dir); code != exit.CodeOK || len(list) != 2 {
@@ -147,14 +157,18 @@ func TestPurgeRemovesNothingOfAnUnconfirmedCluster(t *testing.T) {
 func TestStrayCommandsSayWhatIsMissing(t *testing.T) {
 	t.Setenv("SKIFF_DATA", t.TempDir())
 	for _, args := range [][]string{
-		{"broker", "purge"}, {"broker", "adopt"}, {"broker", "adopt", "--data-dir", "x", "--yes", "--dry-run"}, {"topic", "undelete"}, {"topic", "undelete", "a", "b"},
-		{"topic", "undelete", "--list", "a"}, {"topic", "undelete", "a", "--id", "b"}, {"topic", "undelete", "a", "--name", "b"},
+		{"broker", "purge"}, {"broker", "adopt"}, {"broker", "adopt", "--data-dir", "x", "--yes", "--dry-run"},
+		{"topic", "undelete"}, {"topic", "undelete", "a", "b"},
+		{"topic", "undelete", "--list", "a"}, {"topic", "undelete", "a", "--id", "b"},
+		{"topic", "undelete", "a", "--name", "b"},
 	} {
-		if code, stdout, stderr := skiff(t, args...); code != exit.CodeUsage || stdout != "" || strings.Count(stderr, "\n") != 2 {
+		code, stdout, stderr := skiff(t, args...)
+		if code != exit.CodeUsage || stdout != "" || strings.Count(stderr, "\n") != 2 {
 			t.Errorf("%q: exit %d, stdout %q, stderr %q", args, code, stdout, stderr)
 		}
 	}
-	if code, _, stderr := skiff(t, "broker", "purge", "--data-dir", t.TempDir()); code != exit.CodeFailed || !strings.Contains(stderr, "not a broker's data directory") {
+	if code, _, stderr := skiff(t, "broker", "purge", "--data-dir", t.TempDir()); code != exit.CodeFailed ||
+		!strings.Contains(stderr, "not a broker's data directory") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
 }

@@ -44,7 +44,8 @@ func TestBrokerWaitWithOnlyBrokersFindsAReplicaThatLags(t *testing.T) {
 		c.Quorum.Net.Partition(leader.Name, follower.Name)
 		fillTopic(t, c, "orders", 5, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 		c.AwaitISR("orders", 0, leader.ID)
-		expectExit(t, brokersTool(c).command(shortWait), fmt.Sprint(follower.ID), exit.CodeUnhealthy, "is not in the ISR of orders-0")
+		expectExit(t, brokersTool(c).command(shortWait), fmt.Sprint(follower.ID), exit.CodeUnhealthy,
+			"is not in the ISR of orders-0")
 		c.Heal(follower)
 		expectExit(t, brokersTool(c).command(shortWait), fmt.Sprint(follower.ID), exit.CodeOK, "active")
 
@@ -59,7 +60,8 @@ func TestBrokerWaitWithOnlyBrokersFindsAReplicaThatLags(t *testing.T) {
 		if _, err := kadm.NewClient(c.Client()).AlterPartitionAssignments(t.Context(), move); err != nil {
 			t.Fatal(err)
 		}
-		if out := expectExit(t, brokersTool(c).command(shortWait), fmt.Sprint(to.ID), exit.CodeOK, "active"); !strings.HasSuffix(out, " 1\n") {
+		out := expectExit(t, brokersTool(c).command(shortWait), fmt.Sprint(to.ID), exit.CodeOK, "active")
+		if !strings.HasSuffix(out, " 1\n") {
 			t.Errorf("want one replica out of the ISR:\n%s", out)
 		}
 	})

@@ -15,7 +15,8 @@ func TestConfigCheckLoadsEveryCertificate(t *testing.T) {
 		"brokerd --controllers 127.0.0.1:1 --set admin.tls=true",
 		"quorumd --set listeners=CONTROLLER://127.0.0.1:9093 --set admin.tls=true",
 	} {
-		args := append(strings.Fields("config check "+flags), "--node-id", "1", "--data-dir", "/d", "--set", "ssl.keystore.location="+missing)
+		args := append(strings.Fields("config check "+flags), "--node-id",
+			"1", "--data-dir", "/d", "--set", "ssl.keystore.location="+missing)
 		if code, _, stderr := skiff(t, args...); code != exit.CodeUsage || !strings.Contains(stderr, missing) {
 			t.Errorf("%s: got exit code %d and %q, want an error that names the file", flags, code, stderr)
 		}

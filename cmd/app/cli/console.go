@@ -99,7 +99,8 @@ func newConsole(s *session.Session, cluster *inspect.Cluster, registry *schema.R
 	return console.New(console.Config{Cluster: cluster, Name: s.ClusterName(), Aim: aimAt(s.ClusterFlags()), Timeout: s.Timeout, Registry: registry})
 }
 
-// serveUntilQuorum serves a console that has only brokers. When it finds the quorum, a complete console takes over the address.
+// serveUntilQuorum serves a console that has only brokers.
+// When it finds the quorum, a complete console takes over the address.
 func serveUntilQuorum(ctx context.Context, s *session.Session, brokers *inspect.Cluster, registry *schema.Registry, listener net.Listener, access console.Access) error {
 	first, served := newConsole(s, brokers, registry), make(chan error, 1)
 	searching, stop := context.WithCancel(ctx)
@@ -164,7 +165,8 @@ func listenForConsole(address string, inherited uint) (net.Listener, error) {
 	listener, err := net.Listen("tcp", address)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, exit.Failed("open that address if it is a console, or choose another port with --listen", "another process already listens on %s", address)
+		return nil, exit.Failed("open that address if it is a console, or choose another port with --listen",
+			"another process already listens on %s", address)
 	case err != nil:
 		return nil, exit.Failed("pass an address of this machine with --listen", "%v", err)
 	}
@@ -179,10 +181,13 @@ type consoleAccess struct {
 
 func addConsoleAccess(flags *pflag.FlagSet) *consoleAccess {
 	a := &consoleAccess{}
-	flags.StringVar(&a.Users.SASL, "auth-sasl", "", "let the cluster's users log in with this `MECHANISM`: SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN")
-	flags.StringVar(&a.Users.File, "auth-file", "", "let the users in this `FILE` log in; each line is NAME:BCRYPT_HASH[:CLIENT_FILE]")
+	flags.StringVar(&a.Users.SASL, "auth-sasl", "",
+		"let the cluster's users log in with this `MECHANISM`: SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN")
+	flags.StringVar(&a.Users.File, "auth-file", "",
+		"let the users in this `FILE` log in; each line is NAME:BCRYPT_HASH[:CLIENT_FILE]")
 	hosts := strings.FieldsFunc(os.Getenv("SKIFF_CONSOLE_ALLOWED_HOSTS"), func(c rune) bool { return c == ',' || c == ' ' })
-	flags.StringSliceVar(&a.Hosts, "allowed-host", hosts, "serve these host `NAMES` besides localhost and IP addresses; needs a login (env SKIFF_CONSOLE_ALLOWED_HOSTS)")
+	flags.StringSliceVar(&a.Hosts, "allowed-host", hosts,
+		"serve these host `NAMES` besides localhost and IP addresses; needs a login (env SKIFF_CONSOLE_ALLOWED_HOSTS)")
 	flags.StringVar(&a.certFile, "tls-cert", "", "serve HTTPS with the certificate chain in this PEM `FILE`")
 	flags.StringVar(&a.keyFile, "tls-key", "", "PEM `FILE` with the private key of --tls-cert")
 	return a
@@ -199,7 +204,10 @@ func (a *consoleAccess) open(ctx context.Context, cluster *inspect.Cluster, addr
 	}
 	if a.certFile != "" {
 		// Browsers check the names, so a renewed certificate may have other ones.
-		settings := tlsfiles.Config{Listener: "console", Key: tlsfiles.Source{File: a.keyFile}, Chain: tlsfiles.Source{File: a.certFile}, AllowDNChanges: true, AllowSANChanges: true}
+		settings := tlsfiles.Config{
+			Listener: "console", Key: tlsfiles.Source{File: a.keyFile},
+			Chain: tlsfiles.Source{File: a.certFile}, AllowDNChanges: true, AllowSANChanges: true,
+		}
 		if a.TLS, err = tlsfiles.Open(settings, a.Logger); err != nil {
 			return exit.Usage("correct --tls-cert and --tls-key", "TLS of the console: %v", err)
 		}
@@ -212,14 +220,16 @@ func (a *consoleAccess) open(ctx context.Context, cluster *inspect.Cluster, addr
 	return err
 }
 
-// checkSASLListener fails if the cluster has no users. If the cluster is down, the console starts, and each login fails.
+// checkSASLListener fails if the cluster has no users.
+// If the cluster is down, the console starts, and each login fails.
 func checkSASLListener(ctx context.Context, cluster *inspect.Cluster, mechanism string) error {
 	credentials, err := cluster.SASLCredentials(mechanism, "any", "any")
 	if err != nil {
 		return err
 	}
 	if _, err := cluster.ServersFor(ctx, credentials); errors.Is(err, inspect.ErrNoListener) {
-		return exit.Usage("use --auth-file, or add such a listener and pass --controllers (docs/operate/security.md)", "--auth-sasl cannot check passwords: %v", err)
+		return exit.Usage("use --auth-file, or add such a listener and pass --controllers (docs/operate/security.md)",
+			"--auth-sasl cannot check passwords: %v", err)
 	}
 	return nil
 }

@@ -12,16 +12,19 @@ import (
 
 func TestCommandsOfTheConsoleNameItsCluster(t *testing.T) {
 	aim := aimAt([]string{"--profile", "prod"})
-	if got := aim(advice.Command("group delete", "it's --data x | skiff -- y", "--dry-run").Quoted()); len(got) != 7 || got[6] != "prod" {
+	if got := aim(advice.Command("group delete", "it's --data x | skiff -- y", "--dry-run").Quoted()); len(got) != 7 ||
+		got[6] != "prod" {
 		t.Errorf("with flags inside a name: got %q", got)
 	}
 	for _, c := range []string{ // ^ is where the flag belongs
 		"skiff doctor^", "skiff quorum transfer^", "skiff explain group billing^", "skiff config set topic orders KEY=VALUE^",
 		"seq 1 9 | skiff topic produce orders^", "skiff topic consume orders --format raw^ > value",
 		"skiff group delete --dry-run^ -- --data",
-		"skiff node restart b1", "skiff pki create", "skiff brokerd --config FILE", "skiff console --controllers HOST:9093", "ls",
+		"skiff node restart b1", "skiff pki create", "skiff brokerd --config FILE",
+		"skiff console --controllers HOST:9093", "ls",
 	} {
-		if got, want := strings.Join(aim(strings.Fields(strings.Replace(c, "^", "", 1))), " "), strings.Replace(c, "^", " --profile prod", 1); got != want {
+		if got, want := strings.Join(aim(strings.Fields(strings.Replace(c, "^", "", 1))),
+			" "), strings.Replace(c, "^", " --profile prod", 1); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

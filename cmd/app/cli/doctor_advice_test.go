@@ -25,7 +25,8 @@ func TestARejoiningNodeIsNotALostDisk(t *testing.T) {
 		expectExit(t, toolOf(c).command("quorum rejoin"), "--data-dir "+n.Dir, exit.CodeOK, "start the node")
 		c.Start(n)
 		checkCause(t, toolOf(c), finding.NotReady, "joins by itself")
-		if out := expectExit(t, toolOf(c).command("quorum status"), "", exit.CodeUnhealthy, "waiting to join"); strings.Contains(out, "replace") {
+		out := expectExit(t, toolOf(c).command("quorum status"), "", exit.CodeUnhealthy, "waiting to join")
+		if strings.Contains(out, "replace") {
 			t.Error(out)
 		}
 	})
@@ -42,7 +43,8 @@ func TestInitRefusesTheEmptyNodeOfARunningQuorum(t *testing.T) {
 		k.controllers = []string{n.Addr}
 		expectExit(t, k.command("quorum init"), votersFlag(n), exit.CodeRefused, "has lost its disk")
 		expectExit(t, k.command("quorum apply"), votersFlag(n), exit.CodeRefused, "has lost its disk")
-		if out := expectExit(t, k.command("quorum status"), "", exit.CodeUnhealthy, "existing quorum"); strings.Contains(out, "quorum init") {
+		out := expectExit(t, k.command("quorum status"), "", exit.CodeUnhealthy, "existing quorum")
+		if strings.Contains(out, "quorum init") {
 			t.Error(out)
 		}
 		expectExit(t, k.command("quorum init"), votersFlag(n)+" --new-cluster", exit.CodeOK, "true")
@@ -55,7 +57,8 @@ func TestAChangeWithADeadLearnerCanBeCanceled(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		k := toolOf(c)
 		c.Crash(c.AddLearner(104))
-		checkCause(t, toolOf(c), finding.NotReady, "`skiff quorum add 104@c4:9093`; to cancel the change, run `skiff quorum remove 104`")
+		checkCause(t, toolOf(c), finding.NotReady,
+			"`skiff quorum add 104@c4:9093`; to cancel the change, run `skiff quorum remove 104`")
 		expectExit(t, k.command("quorum remove"), "104", exit.CodeOK, "was removed")
 		expectExit(t, k.command("quorum add"), "105@"+c.Add(105).Addr, exit.CodeOK, "Ctrl-C ends only the wait")
 	})
@@ -71,7 +74,8 @@ func TestAdviceForABrokerThatNeverReturnsAfterARestore(t *testing.T) {
 		c.DestroyQuorum()
 		c.Crash(c.Broker(2))
 		c.Restore(img)
-		checkDoctor(t, c, finding.NodeDown, "if it is gone for good, check `skiff quorum awaiting`, then run `skiff elect --awaiting`")
+		checkDoctor(t, c, finding.NodeDown,
+			"if it is gone for good, check `skiff quorum awaiting`, then run `skiff elect --awaiting`")
 		expectExit(t, toolOf(c.Quorum).command("quorum awaiting"), "", exit.CodeOK, "run `skiff elect --awaiting`\n")
 	})
 }
@@ -83,7 +87,8 @@ func TestAChangeThatIsNotNeededWarnsOfAFailedVoter(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		time.Sleep(5 * time.Second)
 		n, backup := c.Others(c.Active())[0], filepath.Join(t.TempDir(), "backup")
-		if out := expectExit(t, toolOf(c).command("quorum replace"), fmt.Sprint(n.ID), exit.CodeOK, "nothing changed"); strings.Contains(out, "warning") {
+		out := expectExit(t, toolOf(c).command("quorum replace"), fmt.Sprint(n.ID), exit.CodeOK, "nothing changed")
+		if strings.Contains(out, "warning") {
 			t.Error(out)
 		}
 		c.Crash(n)

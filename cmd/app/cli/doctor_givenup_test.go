@@ -18,20 +18,24 @@ func TestDoctorReportsRecordsThatWereGivenUpUntilThePurge(t *testing.T) {
 		c.CreateTopic("orders", 1, 2, map[string]*string{"unclean.leader.election.enable": new("true")})
 		long, short := c.Brokers[0], c.Brokers[1]
 		produce(t, c, "orders", 0, []byte("kept"))
-		c.Await("both replicas to have the record", func() bool { return long.Status().Replicas.BytesCopied+short.Status().Replicas.BytesCopied > 0 })
+		c.Await("both replicas to have the record", func() bool {
+			return long.Status().Replicas.BytesCopied+short.Status().Replicas.BytesCopied > 0
+		})
 		c.Crash(short)
 		c.AwaitISR("orders", 0, long.ID)
 		produce(t, c, "orders", 0, []byte("given up"))
 		c.Crash(long)
 		c.Start(short)
 		c.AwaitISR("orders", 0, short.ID)
-		checkDoctor(t, c, finding.NodeDown, "broker 1", "the election of orders-0", "gave up any records from offset 1 on", "1 partitions got their current leader in an unclean")
+		checkDoctor(t, c, finding.NodeDown, "broker 1", "the election of orders-0",
+			"gave up any records from offset 1 on", "1 partitions got their current leader in an unclean")
 		if code, list, stderr := purge(t, short.Dir, "--given-up", "--yes"); code != exit.CodeOK || len(list) != 1 {
 			t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 		}
 		c.Start(long)
 		c.AwaitISR("orders", 0, 1, 2)
-		checkDoctor(t, c, finding.GivenUp, "skiff log dump "+long.Dir, "the election of orders-0", "gave up offsets 1 to 1", "broker 1 has kept them")
+		checkDoctor(t, c, finding.GivenUp, "skiff log dump "+long.Dir, "the election of orders-0",
+			"gave up offsets 1 to 1", "broker 1 has kept them")
 		if code, list, stderr := purge(t, long.Dir, "--given-up", "--yes"); code != exit.CodeOK || len(list) != 1 {
 			t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 		}
@@ -44,7 +48,8 @@ func produce(t *testing.T, c *brokerdtest.Cluster, topic string, partition int32
 	cl := c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 	defer cl.Close()
-	if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Partition: partition, Value: value}).FirstErr(); err != nil {
+	err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Partition: partition, Value: value}).FirstErr()
+	if err != nil {
 		t.Fatal(err)
 	}
 }

@@ -53,11 +53,13 @@ func TestDoctorChecksBrokersWithoutAController(t *testing.T) {
 		q.Crash(q.Nodes[1])
 		q.Crash(q.Nodes[2])
 		c.Crash(c.Broker(2))
-		checkDoctor(t, c, finding.NoMajority, "start node 102", "waiting for a controller: 1\n", "broker 2 does not answer", "1 of 2 brokers accept connections")
+		checkDoctor(t, c, finding.NoMajority, "start node 102", "waiting for a controller: 1\n",
+			"broker 2 does not answer", "1 of 2 brokers accept connections")
 		for _, n := range q.Nodes {
 			q.Wipe(n)
 		}
 		checkDoctor(t, c, finding.NoMajority, "have lost their disks", "waiting for a controller: 1\n")
-		expectExit(t, toolOf(q).command("quorum apply"), votersFlag(q.Nodes...)+" --dry-run", exit.CodeRefused, "brokers of the existing cluster")
+		expectExit(t, toolOf(q).command("quorum apply"), votersFlag(q.Nodes...)+" --dry-run", exit.CodeRefused,
+			"brokers of the existing cluster")
 	})
 }

@@ -62,7 +62,8 @@ func (c *groupCluster) produce(topic string, partition int32, ages ...time.Durat
 
 func (c *groupCluster) commit(group, topic string, partition int32, offset int64) {
 	c.t.Helper()
-	c.must(nil, c.admin.CommitAllOffsets(c.t.Context(), group, kadm.Offsets{topic: {partition: {Topic: topic, Partition: partition, At: offset, LeaderEpoch: -1}}}))
+	c.must(nil, c.admin.CommitAllOffsets(c.t.Context(), group,
+		kadm.Offsets{topic: {partition: {Topic: topic, Partition: partition, At: offset, LeaderEpoch: -1}}}))
 }
 
 // join starts a member of the group billing that never commits, and returns after its first poll.
@@ -78,7 +79,8 @@ func (c *groupCluster) shows(cmd *cobra.Command, args string, code int, texts ..
 	c.t.Helper()
 	out := expectExit(c.t, cmd, args, code, "")
 	for _, text := range texts {
-		if text, absent := strings.CutPrefix(text, "!"); strings.Contains(strings.Join(strings.Fields(out), " "), text) == absent {
+		text, absent := strings.CutPrefix(text, "!")
+		if strings.Contains(strings.Join(strings.Fields(out), " "), text) == absent {
 			c.t.Errorf("%s %s: %q must be absent: %t\n%s", cmd.Use, args, text, absent, out)
 		}
 	}
@@ -100,12 +102,15 @@ func TestExplainGroupNamesTheMember(t *testing.T) {
 			c.commit("billing", "orders", 0, 1)
 			c.explains("billing", exit.CodeUnhealthy, "without members; the lag is 2 records and 3h")
 
-			first := c.join(append(opts, kgo.InstanceID("first"), kgo.BlockRebalanceOnPoll(), kgo.RebalanceTimeout(5*time.Minute))...)
+			first := c.join(append(opts, kgo.InstanceID("first"),
+				kgo.BlockRebalanceOnPoll(), kgo.RebalanceTimeout(5*time.Minute))...)
 			defer first.AllowRebalance()
 			c.shows(c.tool.command("group list"), "", exit.CodeOK, "billing "+protocol+" Stable 1 2 orders")
-			c.shows(c.tool.command("group describe"), "billing", exit.CodeOK, "orders 0 1 3 2 3h first", "orders 1 - 1 up to 1 - first", "and 1 in 1 partition without a commit")
+			c.shows(c.tool.command("group describe"), "billing", exit.CodeOK, "orders 0 1 3 2 3h first",
+				"orders 1 - 1 up to 1 - first", "and 1 in 1 partition without a commit")
 			c.shows(c.tool.command("group describe"), "billing --members", exit.CodeOK, protocol+" 2 orders:0,1")
-			c.explains("billing", exit.CodeUnhealthy, "group billing: stuck", "member first on", "records wait in orders-0", "--partition 0 --from 1")
+			c.explains("billing", exit.CodeUnhealthy, "group billing: stuck",
+				"member first on", "records wait in orders-0", "--partition 0 --from 1")
 
 			c.must(nil, first.CommitRecords(t.Context(), &kgo.Record{Topic: "orders", Offset: 2}))
 			c.explains("billing", exit.CodeUnhealthy, "without commits", "no committed offset in orders-1")
@@ -136,12 +141,14 @@ func TestLagOfTransactionsAndDeletedRecords(t *testing.T) {
 
 		begin(t, c.Cluster, "open", 0)
 		time.Sleep(time.Minute)
-		c.explains("billing", exit.CodeUnhealthy, "stuck; the lag is 4 records and 1m1", "an open transaction blocks", "it starts at offset 4")
+		c.explains("billing", exit.CodeUnhealthy, "stuck; the lag is 4 records and 1m1",
+			"an open transaction blocks", "it starts at offset 4")
 
 		c.produce("orders", 1, 3*time.Hour, 2*time.Hour, time.Hour)
 		c.commit("late", "orders", 1, 1)
 		c.must(c.admin.DeleteRecords(t.Context(), kadm.Offsets{"orders": {1: {Topic: "orders", Partition: 1, At: 2}}}))
-		c.explains("late", exit.CodeUnhealthy, "2 records and 1h", "orders-1 starts at offset 2, and the committed offset is 1", "skiff group reset late --to-earliest")
+		c.explains("late", exit.CodeUnhealthy, "2 records and 1h",
+			"orders-1 starts at offset 2, and the committed offset is 1", "skiff group reset late --to-earliest")
 	})
 }
 
@@ -155,16 +162,20 @@ func TestGroupCommandsNeedOnlyDescribe(t *testing.T) {
 		acls := func() *kadm.ACLBuilder {
 			return kadm.NewACLs().AllowHosts().ResourcePatternType(kadm.ACLPatternLiteral)
 		}
-		c.must(c.admin.CreateACLs(t.Context(), acls().Allow("User:ANONYMOUS").Topics("orders").Groups("billing").Operations(kadm.OpDescribe)))
+		c.must(c.admin.CreateACLs(t.Context(),
+			acls().Allow("User:ANONYMOUS").Topics("orders").Groups("billing").Operations(kadm.OpDescribe)))
 		c.must(c.admin.CreateACLs(t.Context(), acls().Allow("User:other").Topics("*").Groups("*").Operations(kadm.OpAll)))
 		c.AwaitSame()
-		c.shows(c.tool.command("group list"), "", exit.CodeOK, "billing classic Empty 0 2", "payroll classic Empty - -", `1 of 2 groups; "payroll": GROUP_AUTHORIZATION_FAILED`)
+		c.shows(c.tool.command("group list"), "", exit.CodeOK, "billing classic Empty 0 2",
+			"payroll classic Empty - -", `1 of 2 groups; "payroll": GROUP_AUTHORIZATION_FAILED`)
 
 		c.must(c.admin.CreateACLs(t.Context(), acls().Allow("User:other").Clusters().Operations(kadm.OpAll)))
 		c.AwaitSame()
 		c.shows(c.tool.command("group list"), "", exit.CodeOK, "billing classic Empty 0 2", "!payroll", "!warning")
-		c.shows(c.tool.command("group describe"), "billing", exit.CodeOK, "orders 0 1 3 2 - -", "needs Read on the topic orders")
-		c.shows(c.tool.command("group describe"), "payroll billing", exit.CodeFailed, "orders 0 1 3 2", "payroll: GROUP_AUTHORIZATION_FAILED")
+		c.shows(c.tool.command("group describe"), "billing", exit.CodeOK, "orders 0 1 3 2 - -",
+			"needs Read on the topic orders")
+		c.shows(c.tool.command("group describe"), "payroll billing",
+			exit.CodeFailed, "orders 0 1 3 2", "payroll: GROUP_AUTHORIZATION_FAILED")
 		c.explains("billing", exit.CodeUnhealthy, "without members; the lag is 2 records", "needs Read")
 	})
 }
@@ -196,7 +207,8 @@ func TestWatchSurvivesACoordinatorFailover(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 		}
-		if out := watch(output.Table, write); strings.Count(out, "LAG TIME") < 7 || !strings.Contains(out, "growing by") || strings.Contains(out, "\x1b") {
+		if out := watch(output.Table, write); strings.Count(out, "LAG TIME") < 7 ||
+			!strings.Contains(out, "growing by") || strings.Contains(out, "\x1b") {
 			t.Errorf("want plain blocks with a growing lag:\n%s", out)
 		}
 
@@ -213,7 +225,8 @@ func TestWatchSurvivesACoordinatorFailover(t *testing.T) {
 		for line := range strings.Lines(out) {
 			c.must(nil, json.Unmarshal([]byte(line), &last))
 		}
-		if last.Coordinator == old.ID || *last.Lag != 30 || last.Trend.Direction != lag.Growing || !strings.Contains(fmt.Sprint(last.Story), "the coordinator moved") {
+		if last.Coordinator == old.ID || *last.Lag != 30 || last.Trend.Direction != lag.Growing ||
+			!strings.Contains(fmt.Sprint(last.Story), "the coordinator moved") {
 			t.Errorf("want a lag of 30 from another coordinator than %d:\n%s", old.ID, out)
 		}
 	})

@@ -63,13 +63,14 @@ func kubernetesMaintain() *cobra.Command {
 
 func kubernetesRack() *cobra.Command {
 	var node, label, file string
-	cmd := releaseCommand("rack", "Write a broker's rack into a configuration file", func(ctx context.Context, r *kubernetes.Release) error {
-		settings, err := r.Rack(ctx, node, label)
-		if err != nil {
-			return err
-		}
-		return os.WriteFile(file, []byte(settings), 0o644)
-	})
+	cmd := releaseCommand("rack",
+		"Write a broker's rack into a configuration file", func(ctx context.Context, r *kubernetes.Release) error {
+			settings, err := r.Rack(ctx, node, label)
+			if err != nil {
+				return err
+			}
+			return os.WriteFile(file, []byte(settings), 0o644)
+		})
 	cmd.Flags().StringVar(&node, "node", "", "`NAME` of the Kubernetes node")
 	cmd.Flags().StringVar(&label, "label", "", "`LABEL` of the node that has the rack")
 	cmd.Flags().StringVar(&file, "file", "", "`FILE` to write")
@@ -88,7 +89,8 @@ func releaseCommand(use, short string, run func(context.Context, *kubernetes.Rel
 	flags.IntVar(&r.Voters, "voters", 0, "wanted `NUMBER` of quorum nodes")
 	flags.StringVar(&r.ExternalHost, "external-host", "", "`HOST` of a broker outside Kubernetes; {id} stands for its id")
 	flags.StringSliceVar(&r.ConsoleHosts, "console-host", nil, "further host `NAMES` of the console")
-	flags.StringVar((*string)(&r.Certificates), "certificates", string(kubernetes.Issued), "`SOURCE` of the certificates: issued, own or none")
+	flags.StringVar((*string)(&r.Certificates), "certificates", string(kubernetes.Issued),
+		"`SOURCE` of the certificates: issued, own or none")
 	flags.BoolVar(&r.NoInit, "no-init", false, "do not initialise an empty quorum")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if !slices.Contains([]kubernetes.Certificates{kubernetes.Issued, kubernetes.Own, kubernetes.None}, r.Certificates) {

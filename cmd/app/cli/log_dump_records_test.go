@@ -38,7 +38,9 @@ func batchOfEachCodec(t *testing.T) (batches []byte, want []printedRecord) {
 	for codec := recordbatch.CodecNone; codec <= recordbatch.CodecZstd; codec++ {
 		offset := int64(len(want))
 		batch, err := recordbatch.Build([]recordbatch.Record{
-			{TimestampMs: 1000, Key: []byte("k\x1b"), Value: []byte{0xff, 0}, Headers: []recordbatch.RecordHeader{{Key: []byte("h"), Value: []byte("v")}, {Key: []byte("n")}}},
+			{TimestampMs: 1000, Key: []byte("k\x1b"), Value: []byte{0xff, 0}, Headers: []recordbatch.RecordHeader{
+				{Key: []byte("h"), Value: []byte("v")}, {Key: []byte("n")},
+			}},
 			{TimestampMs: 2000, Key: []byte{}},
 		}, recordbatch.BuildOptions{Codec: codec, BaseOffset: offset})
 		if err != nil {
@@ -46,7 +48,10 @@ func batchOfEachCodec(t *testing.T) (batches []byte, want []printedRecord) {
 		}
 		batches = append(batches, batch...)
 		want = append(want,
-			printedRecord{Offset: offset, TimestampMs: 1000, Key: []byte("k\x1b"), Value: []byte{0xff, 0}, Headers: []printedHeader{{"h", []byte("v")}, {"n", nil}}},
+			printedRecord{
+				Offset: offset, TimestampMs: 1000, Key: []byte("k\x1b"), Value: []byte{0xff, 0},
+				Headers: []printedHeader{{"h", []byte("v")}, {"n", nil}},
+			},
 			printedRecord{Offset: offset + 1, TimestampMs: 2000, Key: []byte{}, Headers: []printedHeader{}})
 	}
 	return batches, want
@@ -54,7 +59,9 @@ func batchOfEachCodec(t *testing.T) (batches []byte, want []printedRecord) {
 
 func saveTail(t *testing.T, dir string, givenUp bool, batches []byte) string {
 	t.Helper()
-	tail := stray.Tail{ID: fsm.PartitionID{Topic: fsm.UUID{15: 1}}, Topic: "orders", First: 1, Last: 9, GivenUp: givenUp, Since: time.Now()}
+	tail := stray.Tail{
+		ID: fsm.PartitionID{Topic: fsm.UUID{15: 1}}, Topic: "orders", First: 1, Last: 9, GivenUp: givenUp, Since: time.Now(),
+	}
 	path, err := stray.SaveTail(vfs.OSFS{}, dir, tail, 0, func(w io.Writer) error { _, err := w.Write(batches); return err })
 	if err != nil {
 		t.Fatal(err)
@@ -85,8 +92,10 @@ func TestLogDumpPrintsEveryByteOfTheRecords(t *testing.T) {
 		if code != exit.CodeOK || !reflect.DeepEqual(got, want[1:]) {
 			t.Errorf("%s: exit %d, %s%s", path, code, stderr, stdout)
 		}
-		const text = `2 1970-01-01T00:00:01Z key="k\x1b" value="\xff\x00" header "h"="v" header "n"=null` + "\n" + `3 1970-01-01T00:00:02Z key="" value=null` + "\n"
-		if code, stdout, stderr := skiff(t, "log", "dump", path, "--from", "2", "--to", "3"); code != exit.CodeOK || stdout != text {
+		const text = `2 1970-01-01T00:00:01Z key="k\x1b" value="\xff\x00" header "h"="v" header "n"=null` +
+			"\n" + `3 1970-01-01T00:00:02Z key="" value=null` + "\n"
+		if code, stdout, stderr := skiff(t, "log", "dump", path, "--from",
+			"2", "--to", "3"); code != exit.CodeOK || stdout != text {
 			t.Errorf("%s: exit %d, %s%s", path, code, stderr, stdout)
 		}
 	}
@@ -103,12 +112,15 @@ func TestLogDumpReportsADamagedTail(t *testing.T) {
 
 func TestPurgeDeletesRecordsThatWereGivenUpOnlyOnRequest(t *testing.T) {
 	dir := strayed(t, true)
-	givenUp, uncommitted := saveTail(t, filepath.Join(dir, stray.Dir), true, nil), saveTail(t, filepath.Join(dir, stray.Dir), false, nil)
+	givenUp, uncommitted := saveTail(t, filepath.Join(dir, stray.Dir),
+		true, nil), saveTail(t, filepath.Join(dir, stray.Dir), false, nil)
 	exists := func(path string) bool { _, err := os.Stat(path); return err == nil }
-	if code, list, stderr := purge(t, dir, "--yes", "--topic", "orders"); code != exit.CodeOK || !exists(givenUp) || exists(uncommitted) || !strings.Contains(stderr, "--given-up") {
+	if code, list, stderr := purge(t, dir, "--yes", "--topic", "orders"); code != exit.CodeOK ||
+		!exists(givenUp) || exists(uncommitted) || !strings.Contains(stderr, "--given-up") {
 		t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 	}
-	if code, list, stderr := purge(t, dir, "--yes", "--given-up"); code != exit.CodeOK || len(list) != 1 || exists(givenUp) {
+	if code, list, stderr := purge(t, dir, "--yes", "--given-up"); code != exit.CodeOK ||
+		len(list) != 1 || exists(givenUp) {
 		t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 	}
 }

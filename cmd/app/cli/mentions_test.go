@@ -174,7 +174,8 @@ func TestEveryMentionedCommandExists(t *testing.T) {
 func TestEveryDocumentedCommandParses(t *testing.T) {
 	for doc, commandsMin := range map[string]int{
 		"README.md": 8, "docs/operate/operations.md": 10, "docs/operate/recovery.md": 10, "docs/operate/security.md": 10,
-		"docs/operate/upgrade.md": 4, "docs/operate/monitoring.md": 2, "docs/use/getting-started.md": 10, "docs/use/install.md": 5,
+		"docs/operate/upgrade.md": 4, "docs/operate/monitoring.md": 2,
+		"docs/use/getting-started.md": 10, "docs/use/install.md": 5,
 		"docs/operate/troubleshooting.md": 10,
 	} {
 		data, err := os.ReadFile(filepath.Join("../../..", doc))

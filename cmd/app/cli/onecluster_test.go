@@ -48,7 +48,8 @@ func TestCommandsRefuseAddressesOfTwoClusters(t *testing.T) {
 		} {
 			expectExit(t, mistypedTool(own, other).command(line), "", exit.CodeRefused, refusal)
 		}
-		expectExit(t, mistypedTool(own, other).command("quorum status"), "", exit.CodeUnhealthy, "typo:9093 belongs to cluster")
+		expectExit(t, mistypedTool(own, other).command("quorum status"),
+			"", exit.CodeUnhealthy, "typo:9093 belongs to cluster")
 		checkCause(t, mistypedTool(own, other), finding.WrongCluster, "correct the address")
 	})
 }

@@ -33,7 +33,8 @@ func withProfiles(t *testing.T) {
 	t.Setenv(profile.FileVariable, filepath.Join(t.TempDir(), "profiles.yaml"))
 	write(t, "prod.properties", []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"+
 		`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="ann" password="hunter2";`))
-	expectSkiff(t, "profile create prod --controllers 127.0.0.1:1 --command-config prod.properties --use", exit.CodeOK, "profile prod is current")
+	expectSkiff(t, "profile create prod --controllers 127.0.0.1:1 --command-config prod.properties --use",
+		exit.CodeOK, "profile prod is current")
 	expectSkiff(t, "profile create test --bootstrap-server 127.0.0.1:2", exit.CodeOK, "skiff profile use test")
 }
 
@@ -81,7 +82,8 @@ func choose(t *testing.T, args string) string {
 	cmd.Flags().String("voters", "", "")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		found, err := s.Find()
-		fmt.Fprintln(&out, slices.Concat(found.Controllers, found.Brokers), filepath.Base(cmp.Or(s.CommandConfig, "plaintext")))
+		fmt.Fprintln(&out, slices.Concat(found.Controllers, found.Brokers),
+			filepath.Base(cmp.Or(s.CommandConfig, "plaintext")))
 		return err
 	}
 	cmd.SetArgs(append([]string{}, strings.Fields(args)...))
@@ -143,8 +145,9 @@ func TestCommandsThatChangeSomethingPrintTheProfile(t *testing.T) {
 	withProfiles(t)
 	for line, prints := range map[string]bool{
 		"topic delete orders --yes": true, "topic create orders": true, "broker drain 1": true, "quorum remove 103": true,
-		"security review --reset --before 1h": true, "group delete readers": true, "config set cluster log.retention.ms=1": true,
-		"topic list": false, "security review": false, "history": false,
+		"security review --reset --before 1h": true, "group delete readers": true,
+		"config set cluster log.retention.ms=1": true,
+		"topic list":                            false, "security review": false, "history": false,
 	} {
 		_, stdout, stderr := skiff(t, strings.Fields(line+" --timeout 1ms -o json")...)
 		if n := strings.Count(stderr, "using profile prod\n"); n > 1 || (n == 1) != prints || stdout != "" {
@@ -158,9 +161,13 @@ func TestDamagedProfilesStopOnlyTheCommandsThatNeedThem(t *testing.T) {
 	withProfiles(t)
 	write(t, "full", full)
 	write(t, profile.Path(), []byte("profiles: ["))
-	for _, line := range []string{"topic list", "doctor", "quorum status", "profile list", "profile use prod", "quorum init --voters 1@v:1 --profile prod"} {
+	for _, line := range []string{
+		"topic list", "doctor", "quorum status", "profile list",
+		"profile use prod", "quorum init --voters 1@v:1 --profile prod",
+	} {
 		code, _, stderr := skiff(t, strings.Fields(line)...)
-		if code != exit.CodeUsage || strings.Count(stderr, "\n") != 2 || !strings.Contains(stderr, profile.Path()+" are invalid") {
+		if code != exit.CodeUsage || strings.Count(stderr, "\n") != 2 ||
+			!strings.Contains(stderr, profile.Path()+" are invalid") {
 			t.Errorf("%s: exit code %d: %s", line, code, stderr)
 		}
 	}

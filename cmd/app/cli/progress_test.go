@@ -39,17 +39,20 @@ func runWithProgress(t *testing.T, cmd *cobra.Command, stderr io.Writer, args ..
 func expectFrame(t *testing.T, term *tooltest.Terminal, pattern, final string) {
 	t.Helper()
 	frames, last := term.Close()
-	if !slices.ContainsFunc(frames, regexp.MustCompile(pattern).MatchString) || !regexp.MustCompile("^"+final+"$").MatchString(last) {
+	if !slices.ContainsFunc(frames, regexp.MustCompile(pattern).MatchString) ||
+		!regexp.MustCompile("^"+final+"$").MatchString(last) {
 		t.Errorf("want a frame with %q and the end %q, got %q and %q", pattern, final, slices.Compact(frames), last)
 	}
 }
 
-// stalledMove returns a cluster and a plan that adds two replicas to orders-0. One of them cannot copy until heal is called.
+// stalledMove returns a cluster and a plan that adds two replicas to orders-0.
+// One of them cannot copy until heal is called.
 func stalledMove(t *testing.T) (c *brokerdtest.Cluster, plan string, heal func()) {
 	c = brokerdtest.New(t, 1, 3, nil)
 	c.CreateTopic("orders", 1, 1, nil)
 	record := &kgo.Record{Topic: "orders", Value: make([]byte, 100<<10)}
-	if err := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression())).ProduceSync(t.Context(), record).FirstErr(); err != nil {
+	err := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression())).ProduceSync(t.Context(), record).FirstErr()
+	if err != nil {
 		t.Fatal(err)
 	}
 	leader := c.Leader("orders", 0)
@@ -75,7 +78,8 @@ func TestMovesShowTheirBytesOnATerminalAndInAPipe(t *testing.T) {
 		})
 	}
 	expectFrame(t, term, `^moving  \[#{10}-{10}\]  50% \(100.1 KiB of 200.\d KiB\)  \ds\n    0 of 1 partitions are done; orders-0 waits for replica`, "all moves are done\n")
-	if text := pipe.String(); !strings.Contains(text, "moving: 50% (100.1 KiB of ") || strings.ContainsAny(text, "\x1b\r#") {
+	text := pipe.String()
+	if !strings.Contains(text, "moving: 50% (100.1 KiB of ") || strings.ContainsAny(text, "\x1b\r#") {
 		t.Errorf("the pipe has received %q", text)
 	}
 }
@@ -84,14 +88,16 @@ func TestWaitFailsForAMoveThatIsLateOrCancelled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, plan, _ := stalledMove(t)
-		expectExit(t, toolOf(c.Quorum).command("reassign apply"), plan+" --wait --timeout 5s", exit.CodeUnhealthy, "continue in the background: 0 of 1 partitions are done")
+		expectExit(t, toolOf(c.Quorum).command("reassign apply"), plan+" --wait --timeout 5s", exit.CodeUnhealthy,
+			"continue in the background: 0 of 1 partitions are done")
 		expectExit(t, toolOf(c.Quorum).command("reassign list"), "", exit.CodeOK, "50%     200.")
 		cancelled := make(chan struct{})
 		time.AfterFunc(5*time.Second, func() {
 			defer close(cancelled)
 			expectExit(t, toolOf(c.Quorum).command("reassign cancel"), "orders-0", exit.CodeOK, "orders-0")
 		})
-		expectExit(t, toolOf(c.Quorum).command("reassign list"), "--wait", exit.CodeFailed, "1 of 1 moves were cancelled or replaced")
+		expectExit(t, toolOf(c.Quorum).command("reassign list"),
+			"--wait", exit.CodeFailed, "1 of 1 moves were cancelled or replaced")
 		<-cancelled
 	})
 }
@@ -120,7 +126,8 @@ func TestReplaceShowsWhatItWaitsFor(t *testing.T) {
 		n := c.Add(old.ID)
 		runWithProgress(t, k.command("quorum replace"), term.File, fmt.Sprint(n.ID, "@", n.Addr))
 	})
-	expectFrame(t, term, `node 10\d  \ds\n    it votes after keeping up for 4s\n$`, "(the change is recorded.*\n)?node 10\\d votes with directory .*\n")
+	expectFrame(t, term, `node 10\d  \ds\n    it votes after keeping up for 4s\n$`,
+		"(the change is recorded.*\n)?node 10\\d votes with directory .*\n")
 }
 
 func TestRestoreShowsItsBytesAndSteps(t *testing.T) {
@@ -138,5 +145,6 @@ func TestRestoreShowsItsBytesAndSteps(t *testing.T) {
 		cmd := toolOf(c).command("snapshot restore --timeout 1m")
 		runWithProgress(t, cmd, term.File, path, "--voters", "101@c1:9093,102@c2:9093,103@c3:9093")
 	})
-	expectFrame(t, term, `uploading to node 103  \[#{20}\]  100% (?s:.*)committing  \[#{6}-{14}\]  33% \(1 of 3 nodes\)`, `[^\[]*next: skiff quorum confirm.*\n`)
+	expectFrame(t, term, `uploading to node 103  \[#{20}\]  100% (?s:.*)committing  \[#{6}-{14}\]  33% \(1 of 3 nodes\)`,
+		`[^\[]*next: skiff quorum confirm.*\n`)
 }

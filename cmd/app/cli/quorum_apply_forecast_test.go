@@ -87,8 +87,12 @@ func TestApplyChecksTheVoterLimitFirst(t *testing.T) {
 }
 
 func TestMembershipCommandsRejectInvalidNodes(t *testing.T) {
-	for _, line := range []string{"add 104", "add 104@c4", "add 4@a:1,5@b:1", "replace c3", "remove 103@c3:9093", "remove 4294967399", "apply", "apply --voters 1@a:1,1@b:1"} {
-		if code, _, stderr := skiff(t, strings.Fields("quorum "+line+" --controllers 127.0.0.1:1")...); code != exit.CodeUsage {
+	for _, line := range []string{
+		"add 104", "add 104@c4", "add 4@a:1,5@b:1", "replace c3", "remove 103@c3:9093",
+		"remove 4294967399", "apply", "apply --voters 1@a:1,1@b:1",
+	} {
+		code, _, stderr := skiff(t, strings.Fields("quorum "+line+" --controllers 127.0.0.1:1")...)
+		if code != exit.CodeUsage {
 			t.Errorf("%s: exit code %d: %s", line, code, stderr)
 		}
 	}

@@ -19,7 +19,8 @@ func TestRejoinNeverSetsAMajorityAside(t *testing.T) {
 		c.Crash(followers[0])
 		expectExit(t, toolOf(c).command("quorum rejoin"), "--data-dir "+followers[0].Dir, exit.CodeOK, "start the node")
 		c.Crash(followers[1])
-		expectExit(t, toolOf(c).command("quorum rejoin"), "--data-dir "+followers[1].Dir, exit.CodeRefused, "no majority without this node")
+		expectExit(t, toolOf(c).command("quorum rejoin"), "--data-dir "+followers[1].Dir, exit.CodeRefused,
+			"no majority without this node")
 		c.Start(followers[0])
 		c.Start(followers[1])
 		c.AwaitSame()

@@ -42,14 +42,16 @@ func TestStatusAndMetricsShowTheMembers(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		leader := c.Active()
 		follower, stopped := c.Others(leader)[0], c.Others(leader)[1]
-		checkMembershipMetrics(t, registries[leader.ID], "change_in_progress=0 failure_tolerance=1 healthy_voters=3 learners=0 voters=3")
+		checkMembershipMetrics(t, registries[leader.ID],
+			"change_in_progress=0 failure_tolerance=1 healthy_voters=3 learners=0 voters=3")
 		checkMembershipMetrics(t, registries[follower.ID], "failure_tolerance=0")
 
 		c.Crash(stopped)
 		learner := c.Add(104)
 		c.Net.Cut(follower.Name, learner.Name) // it stays a learner
 		expectExit(t, toolOf(c).command("quorum add"), "104@c4:9093 --timeout 20s", exit.CodeFailed, "not done yet")
-		checkMembershipMetrics(t, registries[leader.ID], "change_in_progress=1 failure_tolerance=0 healthy_voters=2 learners=1 voters=3")
+		checkMembershipMetrics(t, registries[leader.ID],
+			"change_in_progress=1 failure_tolerance=0 healthy_voters=2 learners=1 voters=3")
 		expectExit(t, toolOf(c).command("quorum status"), "", exit.CodeUnhealthy, "\n    trouble: node 104 cannot reach")
 		out := expectExit(t, toolOf(c).command("quorum status"), "-o wide", exit.CodeUnhealthy, "BEHIND  HEARD")
 		for id, cells := range map[int32]string{

@@ -17,10 +17,12 @@ func TestARefusedCancelPrintsTheWayBack(t *testing.T) {
 		c := brokerdtest.New(t, 1, 4, nil)
 		k := toolOf(c.Quorum)
 		topic := &controllerv1.CreatableTopic{
-			Name: "orders", NumPartitions: -1, ReplicationFactor: -1, Assignments: []*controllerv1.ReplicaAssignment{{BrokerIds: []int32{1, 2}}},
-			Configs: []*controllerv1.TopicConfig{{Key: "min.insync.replicas", Value: new("2")}},
+			Name: "orders", NumPartitions: -1, ReplicationFactor: -1,
+			Assignments: []*controllerv1.ReplicaAssignment{{BrokerIds: []int32{1, 2}}},
+			Configs:     []*controllerv1.TopicConfig{{Key: "min.insync.replicas", Value: new("2")}},
 		}
-		if _, err := c.Controller().CreateTopics(t.Context(), &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}); err != nil {
+		if _, err := c.Controller().CreateTopics(t.Context(),
+			&controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}); err != nil {
 			t.Fatal(err)
 		}
 		apply := func(plan string) {
@@ -45,11 +47,13 @@ func TestCancelWarnsThatARemovalMovesAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		topic := &controllerv1.CreatableTopic{Name: "orders", NumPartitions: 2, ReplicationFactor: 1}
-		if _, err := c.Controller().CreateTopics(t.Context(), &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}); err != nil {
+		if _, err := c.Controller().CreateTopics(t.Context(),
+			&controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second) // the brokers report the sizes
-		if _, err := c.Controller().RemoveBrokers(t.Context(), &controllerv1.RemoveBrokersRequest{BrokerIds: []int32{2}}); err != nil {
+		if _, err := c.Controller().RemoveBrokers(t.Context(),
+			&controllerv1.RemoveBrokersRequest{BrokerIds: []int32{2}}); err != nil {
 			t.Fatal(err)
 		}
 		c.Crash(c.Broker(1)) // so the removal cannot end

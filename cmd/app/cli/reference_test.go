@@ -21,7 +21,8 @@ func TestEveryCommandHasAGroup(t *testing.T) {
 		}
 	}
 	_, help, _ := skiff(t, "--help")
-	if !strings.Contains(help, "\nDiagnose problems:\n") || !strings.Contains(help, "\nSet up this tool:\n  completion ") || strings.Contains(help, "Commands:") {
+	if !strings.Contains(help, "\nDiagnose problems:\n") ||
+		!strings.Contains(help, "\nSet up this tool:\n  completion ") || strings.Contains(help, "Commands:") {
 		t.Errorf("the help must list every command under its group:\n%s", help)
 	}
 }

@@ -21,7 +21,8 @@ func TestMain(m *testing.M) {
 	if err := tooltest.Isolate(); err != nil {
 		panic(err)
 	}
-	// The first use of signals starts a goroutine of the runtime. If a command did that in a bubble, the process would crash.
+	// The first use of signals starts a goroutine of the runtime.
+	// If a command did that in a bubble, the process would crash.
 	_, _, stop := session.UntilSignal(context.Background())
 	stop()
 	m.Run()
@@ -39,20 +40,27 @@ func skiff(t *testing.T, args ...string) (code int, stdout, stderr string) {
 func TestUsageErrorsExitWithTwoAndSayWhereHelpIs(t *testing.T) {
 	t.Setenv("SKIFF_DATA", t.TempDir())
 	for _, args := range [][]string{
-		{"nonsense"}, {"topic", "nonsense"}, {"topic", "create"}, {"version", "--nonsense"}, {"broker", "describe"}, {"broker", "describe", "1", "2"},
-		{"node", "kill"}, {"up", "extra"}, {"version", "-o", "xml"}, {"quorum", "init", "--voters", "a:1"}, {"quorum", "status"},
-		{"topic", "list", "--timeout", "soon"}, {"topic", "list", "--timeout", "-5s"}, {"topic", "list", "--timeout", "99999h"},
-		{"topic", "describe", ""}, {"topic", "create", "x", ""}, {"node", "kill", ""}, {"up", "--brokers", "-1"}, {"up", "--port", "-1"}, {"up", "--data", ""}, {"up", "--wait", "0s"}, {"snapshot", "verify", ""},
+		{"nonsense"}, {"topic", "nonsense"}, {"topic", "create"},
+		{"version", "--nonsense"}, {"broker", "describe"}, {"broker", "describe", "1", "2"},
+		{"node", "kill"}, {"up", "extra"}, {"version", "-o", "xml"},
+		{"quorum", "init", "--voters", "a:1"}, {"quorum", "status"},
+		{"topic", "list", "--timeout", "soon"}, {"topic", "list", "--timeout", "-5s"},
+		{"topic", "list", "--timeout", "99999h"},
+		{"topic", "describe", ""}, {"topic", "create", "x", ""}, {"node", "kill", ""}, {"up", "--brokers", "-1"},
+		{"up", "--port", "-1"}, {"up", "--data", ""}, {"up", "--wait", "0s"}, {"snapshot", "verify", ""},
 		{"broker", "describe", "one", "--controllers", "127.0.0.1:1"},
-		{"config", "check", "quorumd", "--set", "x"}, {"quorumd", "--config", "none.properties"}, {"brokerd"}, {"up", "--controllers", "0"},
-		{"topic", "create", "x", "--config", "novalue"}, {"log", "dump", "nowhere"}, {"log", "dump", t.TempDir(), "-o", "yaml"},
+		{"config", "check", "quorumd", "--set", "x"},
+		{"quorumd", "--config", "none.properties"}, {"brokerd"}, {"up", "--controllers", "0"},
+		{"topic", "create", "x", "--config", "novalue"},
+		{"log", "dump", "nowhere"}, {"log", "dump", t.TempDir(), "-o", "yaml"},
 	} {
 		code, stdout, stderr := skiff(t, args...)
 		if code != exit.CodeUsage {
 			t.Errorf("%q: exit %d, want 2: %s", args, code, stderr)
 		}
 		lines := strings.Split(strings.TrimSuffix(stderr, "\n"), "\n")
-		if stdout != "" || len(lines) != 2 || !strings.HasPrefix(lines[0], "skiff: ") || !strings.HasPrefix(lines[1], "fix: ") {
+		if stdout != "" || len(lines) != 2 || !strings.HasPrefix(lines[0], "skiff: ") ||
+			!strings.HasPrefix(lines[1], "fix: ") {
 			t.Errorf("%q: want one line of cause and one of fix, got stdout %q, stderr %q", args, stdout, stderr)
 		}
 	}
@@ -72,11 +80,13 @@ func TestNoFlagTakesAnEmptyValue(t *testing.T) {
 		}
 		path := strings.Fields(cmd.CommandPath())[1:]
 		try := func(f *pflag.Flag) {
-			if f.Value.Type() != "string" && f.Value.Type() != "stringSlice" && f.Value.Type() != "stringArray" || f.Name == "admin" {
+			if f.Value.Type() != "string" && f.Value.Type() != "stringSlice" && f.Value.Type() != "stringArray" ||
+				f.Name == "admin" {
 				return // not a string flag, or --admin, where empty disables the server
 			}
 			tried++
-			if code, _, stderr := skiff(t, append(path, "--"+f.Name, "")...); code != exit.CodeUsage || !strings.Contains(stderr, "--"+f.Name+` "": it is empty`) {
+			code, _, stderr := skiff(t, append(path, "--"+f.Name, "")...)
+			if code != exit.CodeUsage || !strings.Contains(stderr, "--"+f.Name+` "": it is empty`) {
 				t.Errorf("%s --%s '': exit %d: %s", cmd.CommandPath(), f.Name, code, stderr)
 			}
 		}
@@ -87,7 +97,8 @@ func TestNoFlagTakesAnEmptyValue(t *testing.T) {
 	if tried < 200 {
 		t.Errorf("only %d flags were tried", tried)
 	}
-	if code, _, stderr := skiff(t, "topic", "list", "--controllers", "a:1,,b:1"); code != exit.CodeUsage || !strings.Contains(stderr, "it is empty") {
+	if code, _, stderr := skiff(t, "topic", "list", "--controllers", "a:1,,b:1"); code != exit.CodeUsage ||
+		!strings.Contains(stderr, "it is empty") {
 		t.Errorf("an empty item: exit %d: %s", code, stderr)
 	}
 }
@@ -100,12 +111,17 @@ func TestFlagErrorsAreForPeople(t *testing.T) {
 		`--dry-run "perhaps": want true or false`:                  {"elect", "--dry-run=perhaps"},
 		`--max-lifetime "long": want a duration such as`:           {"token", "create", "--max-lifetime", "long"},
 		"--partitions 10001: one request can create at most 10000": {"topic", "create", "x", "--partitions", "10001"},
-		"invalid --cluster-id":                                     {"quorum", "init", "--voters", "101@127.0.0.1:1", "--cluster-id", "test-cluster"},
-		`"reed" is not a valid ACL operation`:                      {"acl", "create", "--topic", "x", "--allow-principal", "User:a", "--operation", "reed"},
-		"--to-offset -1: the offset must not be negative":          {"group", "reset", "readers", "--to-offset=-1"},
-		"want one reset target, got 2":                             {"group", "reset", "readers", "--to-earliest", "--to-latest"},
+		"invalid --cluster-id": {
+			"quorum", "init", "--voters", "101@127.0.0.1:1", "--cluster-id", "test-cluster",
+		},
+		`"reed" is not a valid ACL operation`: {
+			"acl", "create", "--topic", "x", "--allow-principal", "User:a", "--operation", "reed",
+		},
+		"--to-offset -1: the offset must not be negative": {"group", "reset", "readers", "--to-offset=-1"},
+		"want one reset target, got 2":                    {"group", "reset", "readers", "--to-earliest", "--to-latest"},
 	} {
-		if code, _, stderr := skiff(t, args...); code != exit.CodeUsage || !strings.Contains(stderr, words) || strings.Contains(stderr, "strconv") {
+		code, _, stderr := skiff(t, args...)
+		if code != exit.CodeUsage || !strings.Contains(stderr, words) || strings.Contains(stderr, "strconv") {
 			t.Errorf("%q: exit %d: %s", args, code, stderr)
 		}
 	}
@@ -129,17 +145,20 @@ func TestTyposGetSuggestions(t *testing.T) {
 func TestControllersComeFromTheEnvironment(t *testing.T) {
 	t.Setenv("SKIFF_CONTROLLERS", "127.0.0.1:1, 127.0.0.1:2")
 	code, _, stderr := skiff(t, "topic", "list", "--timeout", "100ms")
-	if code != exit.CodeFailed || !strings.Contains(stderr, "127.0.0.1:1: connection refused; 127.0.0.1:2: connection refused") {
+	if code != exit.CodeFailed ||
+		!strings.Contains(stderr, "127.0.0.1:1: connection refused; 127.0.0.1:2: connection refused") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
-	if _, _, stderr = skiff(t, "topic", "list", "--data", t.TempDir()); !strings.Contains(stderr, "there is no cluster in") {
+	_, _, stderr = skiff(t, "topic", "list", "--data", t.TempDir())
+	if !strings.Contains(stderr, "there is no cluster in") {
 		t.Errorf("--data did not override the environment: %s", stderr)
 	}
 }
 
 func TestHelpIsNoError(t *testing.T) {
 	for _, args := range [][]string{{}, {"--help"}, {"topic"}, {"quorum", "--help"}} {
-		if code, stdout, stderr := skiff(t, args...); code != exit.CodeOK || !strings.Contains(stdout, "Usage:") || stderr != "" {
+		code, stdout, stderr := skiff(t, args...)
+		if code != exit.CodeOK || !strings.Contains(stdout, "Usage:") || stderr != "" {
 			t.Errorf("%q: exit %d, stdout %q, stderr %q", args, code, stdout, stderr)
 		}
 	}
@@ -164,7 +183,8 @@ func TestEveryCommandIsDescribed(t *testing.T) {
 
 func TestVersionInEveryFormat(t *testing.T) {
 	for format, want := range map[string]string{"table": "version   ", "json": `"version": "`, "yaml": "version: "} {
-		if code, stdout, _ := skiff(t, "version", "-o", format); code != exit.CodeOK || !strings.HasPrefix(strings.TrimLeft(stdout, "{\n "), want) {
+		code, stdout, _ := skiff(t, "version", "-o", format)
+		if code != exit.CodeOK || !strings.HasPrefix(strings.TrimLeft(stdout, "{\n "), want) {
 			t.Errorf("%s: %d %q", format, code, stdout)
 		}
 	}
@@ -185,14 +205,16 @@ func TestConfigPrintShowsSources(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := map[string][2]string{
-		"node.id": {"1", file + ":1"}, "broker.rack": {"r1", "env KAFKA_BROKER_RACK"}, "log.dirs": {"/d", "flag --data-dir"}, "num.partitions": {"1", "default"},
+		"node.id": {"1", file + ":1"}, "broker.rack": {"r1", "env KAFKA_BROKER_RACK"},
+		"log.dirs": {"/d", "flag --data-dir"}, "num.partitions": {"1", "default"},
 	}
 	for _, v := range values {
 		if w, ok := want[v.Key]; ok && (v.Value != w[0] || v.Source != w[1]) {
 			t.Errorf("%s = %q (%s), want %q", v.Key, v.Value, v.Source, w)
 		}
 	}
-	if code, stdout, _ = skiff(t, "config", "check", "brokerd", "--config", file, "--data-dir", "/d", "--controllers", "127.0.0.1:1"); code != exit.CodeOK || stdout != "ok\n" {
+	if code, stdout, _ = skiff(t, "config", "check", "brokerd", "--config", file, "--data-dir",
+		"/d", "--controllers", "127.0.0.1:1"); code != exit.CodeOK || stdout != "ok\n" {
 		t.Errorf("check: %d %q", code, stdout)
 	}
 }
@@ -214,8 +236,10 @@ func TestUnreachableClusterFailsWithOne(t *testing.T) {
 // Invalid moments are usage errors. In particular, an empty --as-of does not mean "now".
 func TestInvalidMomentIsAUsageError(t *testing.T) {
 	for _, args := range [][]string{
-		{"topic", "list", "--as-of", ""}, {"topic", "describe", "x", "--as-of", "soon"}, {"broker", "list", "--as-of", "-1"}, {"explain", "x", "--as-of", ""},
-		{"history", "--since", ""}, {"history", "--until", "-5m"}, {"history", "--since", "9", "--until", "8"}, {"history", "--since", "1h", "--until", "2h"},
+		{"topic", "list", "--as-of", ""}, {"topic", "describe", "x", "--as-of", "soon"},
+		{"broker", "list", "--as-of", "-1"}, {"explain", "x", "--as-of", ""},
+		{"history", "--since", ""}, {"history", "--until", "-5m"},
+		{"history", "--since", "9", "--until", "8"}, {"history", "--since", "1h", "--until", "2h"},
 		{"history", "x/y"}, {"history", ""}, {"history", "broker", "one"},
 	} {
 		code, stdout, stderr := skiff(t, append(args, "--controllers", "127.0.0.1:1")...)

@@ -15,10 +15,12 @@ func TestSecurityCommandsValidateArguments(t *testing.T) {
 		{"acl", "create", "--topic", "x", "--principal", "User:a", "--operation", "fly"},
 		{"acl", "delete"}, {"acl", "delete", "--resource-pattern-type", "none"},
 		{"user", "set"}, {"user", "delete", "ann", "--mechanism", "PLAIN"}, {"user", "delete", ""},
-		{"token", "create"}, {"token", "create", "--owner", "ann"}, {"token", "create", "--owner", "User:ann", "--renewer", "bob"},
+		{"token", "create"}, {"token", "create", "--owner", "ann"},
+		{"token", "create", "--owner", "User:ann", "--renewer", "bob"},
 		{"token", "expire", "id", "--in", "-1s"}, {"token", "renew"},
 	} {
-		if code, stdout, stderr := skiff(t, args...); code != exit.CodeUsage || stdout != "" || strings.Count(stderr, "\n") != 2 {
+		code, stdout, stderr := skiff(t, args...)
+		if code != exit.CodeUsage || stdout != "" || strings.Count(stderr, "\n") != 2 {
 			t.Errorf("%q: exit %d, %q, %q", args, code, stdout, stderr)
 		}
 	}

@@ -32,14 +32,16 @@ func TestRestoreRepairsOnlyOnRequest(t *testing.T) {
 			t.Errorf("exit %d, want 1 and %q in:\n%s", code, words, stderr)
 		}
 	}
-	if code, stderr = restoreOf(t, brokenSnapshot, "--repair", "drop-topics"); code != exit.CodeFailed || !strings.Contains(stderr, "do not suffice") {
+	code, stderr = restoreOf(t, brokenSnapshot, "--repair", "drop-topics")
+	if code != exit.CodeFailed || !strings.Contains(stderr, "do not suffice") {
 		t.Errorf("the wrong rule: exit %d:\n%s", code, stderr)
 	}
 	if code, stderr = restoreOf(t, brokenSnapshot, "--repair", "nonsense"); code != exit.CodeUsage {
 		t.Errorf("no rule: exit %d:\n%s", code, stderr)
 	}
 	code, stderr = restoreOf(t, brokenSnapshot, "--repair", "forget-isr")
-	if code != exit.CodeFailed || !strings.Contains(stderr, "repaired with forget-isr") || !strings.Contains(stderr, "waiting for 1 of 1 nodes") {
+	if code != exit.CodeFailed || !strings.Contains(stderr, "repaired with forget-isr") ||
+		!strings.Contains(stderr, "waiting for 1 of 1 nodes") {
 		t.Errorf("the right rule: exit %d:\n%s", code, stderr)
 	}
 }
@@ -81,18 +83,22 @@ func TestRestoreRefusesContradictoryFlags(t *testing.T) {
 			t.Errorf("%q: exit %d:\n%s", flags, code, stderr)
 		}
 	}
-	if code, stderr := restoreOf(t, path, "--witness", "nowhere"); code != exit.CodeFailed || !strings.Contains(stderr, "witness nowhere") {
+	if code, stderr := restoreOf(t, path, "--witness", "nowhere"); code != exit.CodeFailed ||
+		!strings.Contains(stderr, "witness nowhere") {
 		t.Errorf("exit %d:\n%s", code, stderr)
 	}
 }
 
-// A snapshot may contain entries that were never committed. They raise a restore's offsets, but prove nothing to a recovery.
+// A snapshot may contain entries that were never committed.
+// They raise a restore's offsets, but prove nothing to a recovery.
 func TestOnlyARestoreTakesASnapshotAsAWitness(t *testing.T) {
 	path := soundSnapshot(t)
-	if _, stderr := restoreOf(t, path, "--witness", path); !strings.Contains(stderr, "controller epoch") || !strings.Contains(stderr, "waiting for") {
+	if _, stderr := restoreOf(t, path, "--witness", path); !strings.Contains(stderr, "controller epoch") ||
+		!strings.Contains(stderr, "waiting for") {
 		t.Errorf("the restore did not read the witness:\n%s", stderr)
 	}
-	code, _, stderr := skiff(t, "quorum", "recover", "--voters", "101@127.0.0.1:1", "--timeout", "300ms", "--witness", path)
+	code, _, stderr := skiff(t, "quorum", "recover", "--voters",
+		"101@127.0.0.1:1", "--timeout", "300ms", "--witness", path)
 	if code != exit.CodeFailed || !strings.Contains(stderr, "is not a directory") {
 		t.Errorf("the recovery exits with %d, want 1 and a refused witness:\n%s", code, stderr)
 	}

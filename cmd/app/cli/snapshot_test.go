@@ -38,7 +38,8 @@ func TestSnapshotCommandOutput(t *testing.T) {
 	newer := bytes.Clone(full)
 	newer[11]++ // the stream's version
 	files := map[string][]byte{
-		"full": full, "reborn": golden(t, "9-reborn.snapshot"), "init": golden(t, "9-init.snapshot"), "text": []byte("a text and no snapshot"),
+		"full": full, "reborn": golden(t, "9-reborn.snapshot"),
+		"init": golden(t, "9-init.snapshot"), "text": []byte("a text and no snapshot"),
 		"cut": full[:700], "newer": newer, "earlier": golden(t, "../development-build.snapshot"),
 	}
 	script, err := filepath.Abs(filepath.Join("testdata", "snapshot.txt"))
@@ -58,11 +59,13 @@ func TestSnapshotCommandOutput(t *testing.T) {
 // --overwrite must not replace a pipe, a device or a directory, not even through a symbolic link.
 func TestSaveReplacesFilesOnly(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if err := errors.Join(unix.Mkfifo("pipe", 0o600), os.Mkdir("sub", 0o700), os.Symlink("pipe", "to-pipe"), os.Symlink("pipe", "new.tmp")); err != nil {
+	if err := errors.Join(unix.Mkfifo("pipe", 0o600), os.Mkdir("sub", 0o700),
+		os.Symlink("pipe", "to-pipe"), os.Symlink("pipe", "new.tmp")); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"pipe", "sub", "to-pipe", "new", os.DevNull} {
-		if code, _, stderr := skiff(t, "snapshot", "save", name, "--overwrite", "--controllers", "127.0.0.1:1"); code != exit.CodeUsage {
+		code, _, stderr := skiff(t, "snapshot", "save", name, "--overwrite", "--controllers", "127.0.0.1:1")
+		if code != exit.CodeUsage {
 			t.Errorf("%s: exit %d: %s", name, code, stderr)
 		}
 	}
@@ -80,7 +83,8 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 	cases := 0
 	check := func() {
 		code, stdout, stderr := skiff(t, append([]string{"snapshot", "verify"}, files...)...)
-		if code != exit.CodeFailed || strings.Count(stdout, "at byte ") != len(files) || !strings.Contains(stderr, fmt.Sprintf("%d of %[1]d snapshots are invalid", len(files))) {
+		if code != exit.CodeFailed || strings.Count(stdout, "at byte ") != len(files) ||
+			!strings.Contains(stderr, fmt.Sprintf("%d of %[1]d snapshots are invalid", len(files))) {
 			t.Errorf("exit %d\n%s%s", code, stdout, stderr)
 		}
 		cases, files = cases+len(files), nil

@@ -17,8 +17,8 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
 
-// These tests find every table in the source, fill it with the values of a production cluster, and check its width. That
-// also covers the commands that need a disaster to print anything.
+// These tests find every table in the source, fill it with the values of a production cluster, and check its width.
+// That also covers the commands that need a disaster to print anything.
 
 const (
 	sampleTopic = "payments.eu-west-1.settlement-events.v2"
@@ -110,7 +110,8 @@ func tablesIn(t *testing.T, path string, source any) (tables []output.Rows) {
 				}
 			}
 		}
-		tables = append(tables, output.Rows{Head: fields["Head"], Wide: fields["Wide"], Below: fields["Below"], Spill: fields["Spill"]})
+		tables = append(tables,
+			output.Rows{Head: fields["Head"], Wide: fields["Wide"], Below: fields["Below"], Spill: fields["Spill"]})
 	}
 	return tables
 }
@@ -151,7 +152,8 @@ func checkTable(file string, table output.Rows) error {
 func checkWidth(text string) error {
 	for line := range strings.SplitSeq(text, "\n") {
 		if n := utf8.RuneCountInString(line); n > output.Columns && !strings.Contains(line, os.TempDir()) {
-			return fmt.Errorf("a line has %d columns, want at most %d; move a column to Wide, Below or Spill:\n%s", n, output.Columns, text)
+			return fmt.Errorf("a line has %d columns, want at most %d; move a column to Wide, Below or Spill:\n%s",
+				n, output.Columns, text)
 		}
 	}
 	return nil
@@ -164,7 +166,8 @@ func expectNarrow(t *testing.T, cmd string, args []string, stdout string) {
 	notTable := func(arg string) bool {
 		return slices.Contains([]string{"-o", "--output", "consume", "dump", "--help"}, arg)
 	}
-	if err := checkWidth(stdout); err != nil && !notTable(cmd) && !slices.ContainsFunc(args, notTable) && !strings.Contains(stdout, "Usage:") {
+	err := checkWidth(stdout)
+	if err != nil && !notTable(cmd) && !slices.ContainsFunc(args, notTable) && !strings.Contains(stdout, "Usage:") {
 		t.Errorf("%s %q: %v", cmd, args, err)
 	}
 }

@@ -86,7 +86,8 @@ func expectExit(t *testing.T, cmd *cobra.Command, args string, code int, text st
 	cmd.SetArgs(strings.Fields(args))
 	cmd.SetOut(io.MultiWriter(&out, &stdout))
 	cmd.SetErr(&out)
-	if got := config.Report(&out, "skiff", cmd.ExecuteContext(t.Context())); got != code || !strings.Contains(out.String(), text) {
+	got := config.Report(&out, "skiff", cmd.ExecuteContext(t.Context()))
+	if got != code || !strings.Contains(out.String(), text) {
 		t.Errorf("%s %s: exit code %d, want %d with %q\n%s", cmd.Use, args, got, code, text, &out)
 	}
 	expectNarrow(t, "skiff", strings.Fields(cmd.Use+" "+args), stdout.String())

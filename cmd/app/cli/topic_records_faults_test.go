@@ -51,7 +51,8 @@ func TestProduceDropsTheRecordThatCtrlCCutsOff(t *testing.T) {
 				time.Sleep(time.Millisecond)
 				interrupt()
 			}()
-			if code, stderr := k.stream(ctx, in, io.Discard, "produce", format, "-f", format); code != exit.CodeFailed || !strings.Contains(stderr, "interrupted") {
+			code, stderr := k.stream(ctx, in, io.Discard, "produce", format, "-f", format)
+			if code != exit.CodeFailed || !strings.Contains(stderr, "interrupted") {
 				t.Errorf("%s: exit code %d: %s", format, code, stderr)
 			}
 			k.prints("consume "+format, want)
@@ -65,10 +66,13 @@ func TestConsumeReportsRecordsThatItMisses(t *testing.T) {
 		k.run(seq(0, 9), "produce orders")
 		k.prints("consume orders -g readers -n 2", "0 1")
 		k.run("", "trim orders --before 5")
-		k.ends("", "consume orders -g readers -n 1", exit.CodeOK, "warning: offsets 2 to 4 of orders-0 were deleted before they were read")
+		k.ends("", "consume orders -g readers -n 1",
+			exit.CodeOK, "warning: offsets 2 to 4 of orders-0 were deleted before they were read")
 		k.run("", "trim orders --before end")
-		k.ends("", "consume orders -g readers", exit.CodeOK, "warning: offsets 6 to 9 of orders-0 were deleted before they were read")
-		if code, stderr := k.stream(t.Context(), nil, io.Discard, "consume", "orders", "-g", "readers"); code != exit.CodeOK || stderr != "" {
+		k.ends("", "consume orders -g readers",
+			exit.CodeOK, "warning: offsets 6 to 9 of orders-0 were deleted before they were read")
+		code, stderr := k.stream(t.Context(), nil, io.Discard, "consume", "orders", "-g", "readers")
+		if code != exit.CodeOK || stderr != "" {
 			t.Errorf("with nothing to read: exit code %d: %s", code, stderr)
 		}
 
@@ -80,7 +84,8 @@ func TestConsumeReportsRecordsThatItMisses(t *testing.T) {
 			t.Fatal(err)
 		}
 		k.run("new", "produce orders")
-		k.ends("", "consume orders -g readers", exit.CodeFailed, "group readers has committed offset 99, but orders-0 ends at 11")
+		k.ends("", "consume orders -g readers",
+			exit.CodeFailed, "group readers has committed offset 99, but orders-0 ends at 11")
 	})
 }
 
@@ -91,12 +96,14 @@ func TestCommandsDoNotContinueInANewTopicOfTheSameName(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
 		out := &hookedWriter{before: func() { k.recreate("orders", seq(10, 19)) }}
-		if code, stderr := k.stream(ctx, nil, out, "consume", "orders", "--follow"); code != exit.CodeFailed || string(out.text) != seq(0, 4) {
+		if code, stderr := k.stream(ctx, nil, out, "consume", "orders", "--follow"); code != exit.CodeFailed ||
+			string(out.text) != seq(0, 4) {
 			t.Errorf("consume printed %q, and has exit code %d: %s", out.text, code, stderr)
 		}
 
 		k.prints("consume orders -g readers -n 1", "10")
-		prompt := &hookedWriter{before: func() { k.recreate("orders", seq(20, 39)) }} // the warning about the group precedes the prompt
+		// The warning about the group precedes the prompt.
+		prompt := &hookedWriter{before: func() { k.recreate("orders", seq(20, 39)) }}
 		if code := k.streams(ctx, nil, io.Discard, prompt, "trim", "orders", "--before", "end"); code != exit.CodeFailed {
 			t.Errorf("trim has exit code %d: %s", code, prompt.text)
 		}

@@ -57,7 +57,8 @@ func (k topicTool) streams(ctx context.Context, in io.Reader, out, errs io.Write
 func (k topicTool) run(input, args string, more ...string) string {
 	k.t.Helper()
 	var out strings.Builder
-	if code, stderr := k.stream(k.t.Context(), strings.NewReader(input), &out, append(strings.Fields(args), more...)...); code != exit.CodeOK {
+	code, stderr := k.stream(k.t.Context(), strings.NewReader(input), &out, append(strings.Fields(args), more...)...)
+	if code != exit.CodeOK {
 		k.t.Fatalf("%s: exit code %d: %s", args, code, stderr)
 	}
 	return out.String()
@@ -74,7 +75,8 @@ func (k topicTool) prints(args, want string) {
 // ends checks the exit code and the standard error.
 func (k topicTool) ends(input, args string, code int, text string) {
 	k.t.Helper()
-	if got, stderr := k.stream(k.t.Context(), strings.NewReader(input), io.Discard, strings.Fields(args)...); got != code || !strings.Contains(stderr, text) {
+	got, stderr := k.stream(k.t.Context(), strings.NewReader(input), io.Discard, strings.Fields(args)...)
+	if got != code || !strings.Contains(stderr, text) {
 		k.t.Errorf("%s: exit code %d, want %d with %q: %s", args, got, code, text, stderr)
 	}
 }
@@ -109,9 +111,11 @@ func TestProduceAndConsumeReturnAnyBytes(t *testing.T) {
 		originals := []*kgo.Record{
 			{Key: nil, Value: []byte{}, Timestamp: time.UnixMilli(0)},
 			{Key: []byte{}, Value: nil, Timestamp: time.Now().Add(-time.Hour)},
-			{Key: []byte("\xff\n"), Value: []byte("\x00\n\r\"\\\u2028é"), Timestamp: time.UnixMilli(-1), Headers: []kgo.RecordHeader{
-				{Key: "a", Value: nil}, {Key: "a", Value: []byte{}}, {Key: "", Value: []byte("\x80")}, {Key: "\xc3", Value: []byte("null")},
-			}},
+			{Key: []byte("\xff\n"), Value: []byte("\x00\n\r\"\\\u2028é"),
+				Timestamp: time.UnixMilli(-1), Headers: []kgo.RecordHeader{
+					{Key: "a", Value: nil}, {Key: "a", Value: []byte{}},
+					{Key: "", Value: []byte("\x80")}, {Key: "\xc3", Value: []byte("null")},
+				}},
 		}
 		if err := k.Client(kgo.DefaultProduceTopic("raw")).ProduceSync(t.Context(), originals...).FirstErr(); err != nil {
 			t.Fatal(err)
@@ -139,16 +143,19 @@ func TestProduceSetsKeysHeadersAndPartitions(t *testing.T) {
 		// Kafka's UtilsTest has the hashes of these keys: -973932308, -790332482 and 479470107.
 		k.run("21:a:b\nfoobar:\nabc:c", "produce orders -K : -H source=a=b --tombstones")
 		for key, want := range map[string]string{
-			"21":     fmt.Sprintf(`"partition":%d,.*"key":"21","value":"a:b","headers":.{"key":"source","value":"a=b"}`, -973932308&0x7fffffff%7),
+			"21": fmt.Sprintf(`"partition":%d,.*"key":"21","value":"a:b","headers":.{"key":"source","value":"a=b"}`,
+				-973932308&0x7fffffff%7),
 			"foobar": fmt.Sprintf(`"partition":%d,.*"key":"foobar","value":null`, -790332482&0x7fffffff%7),
 			"abc":    fmt.Sprintf(`"partition":%d,.*"key":"abc","value":"c"`, 479470107%7),
 		} {
-			if got := k.run("", "consume orders -o json --key "+key); !regexp.MustCompile(`^.*` + want + `.*\n$`).MatchString(got) {
+			got := k.run("", "consume orders -o json --key "+key)
+			if !regexp.MustCompile(`^.*` + want + `.*\n$`).MatchString(got) {
 				t.Errorf("got %s, want %s", got, want)
 			}
 		}
 		k.CreateTopic("placed", 3, 1, nil)
-		if got := strings.Fields(k.run(seq(1, 3), "produce placed -p 2 -k same")); !slices.Equal(got[len(got)-5:], []string{"placed", "2", "3", "0", "2"}) {
+		if got := strings.Fields(k.run(seq(1, 3),
+			"produce placed -p 2 -k same")); !slices.Equal(got[len(got)-5:], []string{"placed", "2", "3", "0", "2"}) {
 			t.Errorf("the offsets are %q", got)
 		}
 		k.run("1 k v\n", "produce placed -f", `%p %k %v\n`)
@@ -166,8 +173,10 @@ func TestConsumeSelectsByOffsetAndTime(t *testing.T) {
 		k.run(seq(5, 9), "produce orders")
 		between := time.Now().Add(-time.Minute).Format(time.RFC3339)
 		for args, want := range map[string]string{
-			"": "0 1 2 3 4 5 6 7 8 9", "--from -2": "8 9", "--from -99 -n 1": "0", "--from end": "", "--from 10": "", "--from 3 --until 5": "3 4",
-			"--from 30m": "5 6 7 8 9", "--until " + between: "0 1 2 3 4", "--from 8 --until 99": "8 9", "--from -3 --until -1": "7 8", "--follow -n 2": "0 1",
+			"": "0 1 2 3 4 5 6 7 8 9", "--from -2": "8 9", "--from -99 -n 1": "0",
+			"--from end": "", "--from 10": "", "--from 3 --until 5": "3 4",
+			"--from 30m": "5 6 7 8 9", "--until " + between: "0 1 2 3 4",
+			"--from 8 --until 99": "8 9", "--from -3 --until -1": "7 8", "--follow -n 2": "0 1",
 		} {
 			k.prints("consume orders "+args, want)
 		}
@@ -182,7 +191,8 @@ func TestConsumeSelectsByOffsetAndTime(t *testing.T) {
 		}()
 		ctx, interrupt := context.WithCancel(t.Context())
 		time.AfterFunc(3*time.Minute, interrupt)
-		if code, stderr := k.stream(ctx, nil, io.Discard, "consume", "orders", "--follow"); code != exit.CodeOK || !strings.Contains(stderr, "warning: still waiting for orders-0") {
+		code, stderr := k.stream(ctx, nil, io.Discard, "consume", "orders", "--follow")
+		if code != exit.CodeOK || !strings.Contains(stderr, "warning: still waiting for orders-0") {
 			t.Errorf("following a broker that has crashed: exit code %d: %s", code, stderr)
 		}
 	})
@@ -235,10 +245,12 @@ func TestConsumeCommitsOnlyWhatItHasWritten(t *testing.T) {
 			t.Errorf("consume without --group has left the groups %v: %v", groups, err)
 		}
 		k.prints("consume orders -g readers --from 1 -n 2", "1 2")
-		if code, stderr := k.stream(t.Context(), nil, closedPipe{}, "consume", "orders", "-g", "readers"); code != exit.CodeOK || stderr != "" {
+		code, stderr := k.stream(t.Context(), nil, closedPipe{}, "consume", "orders", "-g", "readers")
+		if code != exit.CodeOK || stderr != "" {
 			t.Errorf("a closed pipe: exit code %d: %s", code, stderr)
 		}
-		k.ends("", "trim orders -p 1 --before 5 --dry-run", exit.CodeOK, "warning: group readers has not read 2 of these offsets")
+		k.ends("", "trim orders -p 1 --before 5 --dry-run",
+			exit.CodeOK, "warning: group readers has not read 2 of these offsets")
 		k.prints("consume orders -g readers --until 4", "3")
 		k.prints("consume orders -g readers --from 1", "4 5")
 		k.prints("consume orders -g readers", "")
@@ -270,7 +282,8 @@ func TestProduceAndConsumeSurviveAKilledBroker(t *testing.T) {
 			t.Errorf("got %d lines, want 1 to 1000", strings.Count(got, "\n"))
 		}
 		k.Crash(k.Leader("orders", 0))
-		k.ends("a\nb\n", "produce orders --timeout 5s", exit.CodeFailed, "has acknowledged no record for 5s; records written: 0, possibly written: 2")
+		k.ends("a\nb\n", "produce orders --timeout 5s",
+			exit.CodeFailed, "has acknowledged no record for 5s; records written: 0, possibly written: 2")
 	})
 }
 
@@ -280,8 +293,9 @@ func TestWrongRequestsGetOneClearError(t *testing.T) {
 		k.CreateTopic("table", 1, 1, map[string]*string{"cleanup.policy": new("compact")})
 		k.run(seq(1, 3000), "produce orders -p 0") // in batches that the topic accepts
 		for args, text := range map[string]string{
-			"produce typo": "topic typo does not exist", "consume typo": "topic typo does not exist", "trim typo --before end": "topic typo does not exist",
-			"produce orders -p 2": "has no partition 2", "consume orders -p 0,2": "has no partition 2",
+			"produce typo": "topic typo does not exist", "consume typo": "topic typo does not exist",
+			"trim typo --before end": "topic typo does not exist",
+			"produce orders -p 2":    "has no partition 2", "consume orders -p 0,2": "has no partition 2",
 			"consume orders --from 3001":          "offset 3001 is out of range: orders-0 starts at offset 0 and ends at 3000",
 			"trim orders -p 0,1 --before 1 --yes": "offset 1 is out of range: orders-1",
 			"trim table --before end --dry-run":   "cleanup.policy=compact",
@@ -293,17 +307,22 @@ func TestWrongRequestsGetOneClearError(t *testing.T) {
 		if _, created := k.Image().TopicByName("typo"); created {
 			t.Error("a command has created the topic")
 		}
-		k.ends("a\nb\n"+strings.Repeat("x", 3000)+"\nc\n", "produce orders -p 1", exit.CodeFailed, "record 3 of the input was refused: MESSAGE_TOO_LARGE")
+		k.ends("a\nb\n"+strings.Repeat("x", 3000)+"\nc\n", "produce orders -p 1",
+			exit.CodeFailed, "record 3 of the input was refused: MESSAGE_TOO_LARGE")
 		k.prints("consume orders -p 1", "a b")
 		for input, text := range map[string]string{
-			`{"value":"a"}{"id":1}`: `record 2 of the input: json: unknown field "id"; records written: 1`, `{"key":"a"}`: `"value" is missing`,
-			`{"value":{"id":1}}`: "must be null, a UTF-8 string or", "{\"value\":\"\xff\"}": "must be null, a UTF-8 string or", `{"value":"a"`: "unexpected EOF",
+			`{"value":"a"}{"id":1}`: `record 2 of the input: json: unknown field "id"; records written: 1`,
+			`{"key":"a"}`:           `"value" is missing`,
+			`{"value":{"id":1}}`:    "must be null, a UTF-8 string or",
+			"{\"value\":\"\xff\"}":  "must be null, a UTF-8 string or", `{"value":"a"`: "unexpected EOF",
 		} {
 			k.ends(input, "produce orders -f json", exit.CodeFailed, text)
 		}
 		for _, args := range []string{
-			"consume orders --from yesterday", "consume orders --from 5 --until 3", "consume orders -g a -k b", "consume orders -f jsn", "consume orders -o yaml",
-			"produce orders -z rar", "produce orders -H a", "produce orders -f %q", "trim orders", "trim orders --before 5", "trim orders --before 2999-01-01T00:00:00Z",
+			"consume orders --from yesterday", "consume orders --from 5 --until 3",
+			"consume orders -g a -k b", "consume orders -f jsn", "consume orders -o yaml",
+			"produce orders -z rar", "produce orders -H a", "produce orders -f %q",
+			"trim orders", "trim orders --before 5", "trim orders --before 2999-01-01T00:00:00Z",
 		} {
 			k.ends("", args, exit.CodeUsage, "fix: ")
 		}
@@ -317,7 +336,8 @@ func TestTrimDeletesOnlyOlderRecords(t *testing.T) {
 		time.Sleep(time.Hour)
 		k.run(seq(5, 9), "produce orders -p 1")
 		k.ends("", "trim orders --before end --dry-run", exit.CodeOK, "nothing was changed")
-		k.prints("trim orders -p 1 --before 2 --yes -o json", `[ { "topic": "orders", "partition": 1, "before": 0, "after": 2 } ]`)
+		k.prints("trim orders -p 1 --before 2 --yes -o json",
+			`[ { "topic": "orders", "partition": 1, "before": 0, "after": 2 } ]`)
 		k.prints("consume orders -n 1", "2")
 		k.run("", "trim orders --before 30m --yes")
 		k.prints("consume orders", "5 6 7 8 9")

@@ -41,11 +41,13 @@ func transactionCluster(t *testing.T, brokers int, memory int64) *brokerdtest.Cl
 // begin leaves a transaction open, with the id as the value of its record.
 func begin(t *testing.T, c *brokerdtest.Cluster, id string, partition int32) *kgo.Client {
 	t.Helper()
-	cl := c.Client(kgo.TransactionalID(id), kgo.TransactionTimeout(15*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl := c.Client(kgo.TransactionalID(id), kgo.TransactionTimeout(15*time.Minute),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err := cl.BeginTransaction(); err != nil {
 		t.Fatal(err)
 	}
-	if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Partition: partition, Value: []byte(id)}).FirstErr(); err != nil {
+	err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Partition: partition, Value: []byte(id)}).FirstErr()
+	if err != nil {
 		t.Fatal(err)
 	}
 	return cl
@@ -79,7 +81,8 @@ func damageCoordinator(t *testing.T, c *brokerdtest.Cluster, id string, value []
 		t.Fatal(err)
 	}
 	key := (&kmsg.TxnMetadataKey{TransactionalID: id}).AppendTo(nil)
-	batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli(), Key: key, Value: value}}, recordbatch.BuildOptions{})
+	batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli(), Key: key, Value: value}},
+		recordbatch.BuildOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,15 +133,19 @@ func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 		damageCoordinator(t, c, "damaged", []byte("garbage"))
 		c.Start(c.Broker(1))
 		c.AwaitReady()
-		checkDoctor(t, c, finding.Transaction, "hangs in orders-0 (and 1 more)", "of producer ", "is malformed: transactional_id=damaged")
-		if out := expectExit(t, k.command("txn hanging"), "", exit.CodeOK, "Blocked"); strings.Count(out, "orders-") != 2 || strings.Contains(out, "live") {
+		checkDoctor(t, c, finding.Transaction, "hangs in orders-0 (and 1 more)",
+			"of producer ", "is malformed: transactional_id=damaged")
+		if out := expectExit(t, k.command("txn hanging"), "", exit.CodeOK,
+			"Blocked"); strings.Count(out, "orders-") != 2 || strings.Contains(out, "live") {
 			t.Errorf("want the two hanging transactions:\n%s", out)
 		}
 		expectExit(t, k.command("txn hanging"), "typo", exit.CodeFailed, "skiff topic list")
 		expectExit(t, k.command("txn abort"), "orders-0", exit.CodeUsage, "--start-offset")
-		expectExit(t, k.command("txn abort"), "orders-9 --start-offset 0 --yes", exit.CodeFailed, "orders-9: UNKNOWN_TOPIC_OR_PARTITION")
+		expectExit(t, k.command("txn abort"), "orders-9 --start-offset 0 --yes",
+			exit.CodeFailed, "orders-9: UNKNOWN_TOPIC_OR_PARTITION")
 		expectExit(t, k.command("txn abort"), "orders-0 --start-offset 7 --yes", exit.CodeFailed, "no open transaction")
-		expectExit(t, k.command("txn abort"), "orders-0 --start-offset 1 --yes", exit.CodeFailed, `state Ongoing, with the transactional id "live"`)
+		expectExit(t, k.command("txn abort"), "orders-0 --start-offset 1 --yes",
+			exit.CodeFailed, `state Ongoing, with the transactional id "live"`)
 		if err := live.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 			t.Fatal(err)
 		}
@@ -152,7 +159,8 @@ func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 		checkCommitted(t, c, "damaged", "live")
 		checkDoctor(t, c, finding.Refusal, "skiff txn list --state Blocked")
 		expectExit(t, k.command("txn hanging"), "-o json", exit.CodeOK, "[]")
-		if out := expectExit(t, k.command("txn list"), "--state Blocked -o json", exit.CodeOK, `"transactional_id": "damaged"`); strings.Contains(out, "live") {
+		if out := expectExit(t, k.command("txn list"), "--state Blocked -o json",
+			exit.CodeOK, `"transactional_id": "damaged"`); strings.Contains(out, "live") {
 			t.Errorf("want only the blocked id:\n%s", out)
 		}
 	})
@@ -176,7 +184,8 @@ func TestTransactionOfAMissingCoordinatorIsNotEnded(t *testing.T) {
 		c.Crash(coordinator)
 		time.Sleep(17 * time.Minute)
 		expectExit(t, k.command("txn abort"), args, exit.CodeFailed, "cannot ask the transaction coordinator")
-		checkDoctor(t, c, finding.NodeDown, "is fenced", "longer than transaction.max.timeout.ms", "cannot check whether old transactions hang")
+		checkDoctor(t, c, finding.NodeDown, "is fenced",
+			"longer than transaction.max.timeout.ms", "cannot check whether old transactions hang")
 	})
 }
 
@@ -190,7 +199,8 @@ func TestTransactionOfAHiddenIDIsNotEnded(t *testing.T) {
 		if _, err := kadm.NewClient(c.Client()).CreateACLs(t.Context(), acl); err != nil {
 			t.Fatal(err)
 		}
-		expectExit(t, toolOf(c.Quorum).command("txn abort"), "orders-0 --start-offset 0 --yes", exit.CodeFailed, "Describe on all transactional ids")
+		expectExit(t, toolOf(c.Quorum).command("txn abort"), "orders-0 --start-offset 0 --yes",
+			exit.CodeFailed, "Describe on all transactional ids")
 		checkDoctor(t, c, "", "", "cannot check whether old transactions hang")
 	})
 }

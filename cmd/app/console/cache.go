@@ -56,7 +56,8 @@ func fetch[T any](r *request, key string, maxAge time.Duration, load func(contex
 	if r.Past {
 		return func() part[T] { return part[T]{Err: errNoPast} }
 	}
-	current, previous := r.cache.start(cacheKey{reflect.TypeFor[T](), key}, maxAge, func(ctx context.Context) (any, error) { return load(ctx) })
+	current, previous := r.cache.start(cacheKey{reflect.TypeFor[T](), key},
+		maxAge, func(ctx context.Context) (any, error) { return load(ctx) })
 	return func() part[T] {
 		ctx, cancel := r.patience()
 		defer cancel()

@@ -60,7 +60,8 @@ func TestCacheIsBoundedAndEndsItsLoads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := runCache(t)("/")
 		for i := range 2 * entriesMax {
-			if got := fetch(r, fmt.Sprint(i), time.Hour, func(context.Context) (int, error) { return i, nil })(); got.Value != i || !got.OK() {
+			got := fetch(r, fmt.Sprint(i), time.Hour, func(context.Context) (int, error) { return i, nil })()
+			if got.Value != i || !got.OK() {
 				t.Fatalf("key %d: got %+v", i, got)
 			}
 		}
@@ -71,7 +72,8 @@ func TestCacheIsBoundedAndEndsItsLoads(t *testing.T) {
 		for i := range entriesMax {
 			fetch(r, fmt.Sprint(i), time.Hour, hang)
 		}
-		if got := fetch(r, "one more", time.Hour, hang)(); !errors.Is(got.Err, errBusy) || len(r.cache.entries) != entriesMax {
+		if got := fetch(r, "one more", time.Hour, hang)(); !errors.Is(got.Err, errBusy) ||
+			len(r.cache.entries) != entriesMax {
 			t.Errorf("got %+v with %d entries", got, len(r.cache.entries))
 		}
 	})

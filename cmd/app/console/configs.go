@@ -34,14 +34,15 @@ type configList struct {
 
 type configRow struct{ inspect.ConfigValue }
 
-// fetchConfigs starts to read the configs of a topic or a broker. It uses the user's own rights, because the request needs
-// more than Describe.
+// fetchConfigs starts to read the configs of a topic or a broker. It uses the user's own rights, because the request
+// needs more than Describe.
 func fetchConfigs(r *request, resource fsm.ConfigResource, down error) func() configList {
 	wait := func() part[[]inspect.ConfigValue] { return part[[]inspect.ConfigValue]{Err: down} }
 	if img, cluster := r.Image, r.User.Cluster; down == nil || r.Past {
-		wait = fetch(r, strconv.Quote(r.User.Name)+resource.String(), configAge, func(ctx context.Context) ([]inspect.ConfigValue, error) {
-			return cluster.EffectiveConfigs(ctx, img, resource)
-		})
+		wait = fetch(r, strconv.Quote(r.User.Name)+resource.String(),
+			configAge, func(ctx context.Context) ([]inspect.ConfigValue, error) {
+				return cluster.EffectiveConfigs(ctx, img, resource)
+			})
 	}
 	return func() configList {
 		effective := wait()
@@ -79,7 +80,8 @@ func (c configRow) Meaning() string {
 		return "no effect"
 	}
 	switch isTime, isSize := strings.HasSuffix(c.Key, ".ms"), strings.HasSuffix(c.Key, ".bytes"); {
-	case (isTime || isSize) && (n == -1 && strings.Contains(c.Key, "retention") || n > math.MaxInt64/int64(time.Millisecond)):
+	case (isTime || isSize) &&
+		(n == -1 && strings.Contains(c.Key, "retention") || n > math.MaxInt64/int64(time.Millisecond)):
 		return "no limit"
 	case isTime && n >= 1000 && n%1000 == 0:
 		return human.Duration(time.Duration(n) * time.Millisecond)

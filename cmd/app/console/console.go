@@ -148,12 +148,14 @@ type Access struct {
 	Logger hclog.Logger
 }
 
-// Check returns an [*exit.Error] if the console must not listen on an address, and otherwise what the operator should know.
+// Check returns an [*exit.Error] if the console must not listen on an address, and otherwise what the operator should
+// know.
 func (a Access) Check(address net.Addr) (warnings []string, _ error) {
 	tcp, _ := address.(*net.TCPAddr)
 	exposed := tcp != nil && !tcp.IP.IsLoopback() // on another network, the gate refuses each request
 	if exposed && !a.Users.Any() {
-		return nil, exit.Usage("listen on 127.0.0.1, or "+login.NeedsLogin, "other machines can reach %s, and the console has no login", address)
+		return nil, exit.Usage("listen on 127.0.0.1, or "+login.NeedsLogin,
+			"other machines can reach %s, and the console has no login", address)
 	}
 	if exposed && a.TLS == nil {
 		warnings = append(warnings, "the console has no TLS, so passwords and records cross the network in clear text; pass --tls-cert and --tls-key, or put a proxy with TLS in front of it")

@@ -92,7 +92,8 @@ func (s *site) get(path string, headers ...string) response {
 	}
 	if _, content, ok := strings.Cut(r.Body, "<main"); ok {
 		content, _, _ = strings.Cut("<main"+content, "</main>")
-		r.Text = strings.Join(strings.Fields(html.UnescapeString(anyTag.ReplaceAllString(inlineTag.ReplaceAllString(content, ""), " "))), " ")
+		r.Text = strings.Join(strings.Fields(html.UnescapeString(anyTag.ReplaceAllString(inlineTag.ReplaceAllString(content,
+			""), " "))), " ")
 		if found := forbidden.FindString(r.Body); found != "" || !utf8.ValidString(r.Body) {
 			s.t.Errorf("%s has %q, or invalid UTF-8", path, found)
 		}

@@ -100,7 +100,8 @@ func (s contentStyle) schemaNote(data []byte, decoded *schema.Decoded) string {
 
 // isText reports whether data is UTF-8 without the control characters that are typical of binary formats.
 func isText(data []byte) bool {
-	return utf8.Valid(data) && !bytes.ContainsFunc(data, func(r rune) bool { return r < ' ' && !strings.ContainsRune("\t\n\r\x1b", r) })
+	return utf8.Valid(data) &&
+		!bytes.ContainsFunc(data, func(r rune) bool { return r < ' ' && !strings.ContainsRune("\t\n\r\x1b", r) })
 }
 
 // isJSON reports whether data is an object or an array, or the beginning of one if it is cut.

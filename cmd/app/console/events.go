@@ -58,11 +58,12 @@ func (c *Console) connection() connection {
 
 // brokerConnection returns the result of the last ping, and starts the next one if it is due.
 func (c *Console) brokerConnection() connection {
-	last, previous := c.cache.start(cacheKey{reflect.TypeFor[connection](), "ping"}, pingInterval, func(ctx context.Context) (any, error) {
-		ctx, cancel := context.WithTimeout(ctx, pingTimeout)
-		defer cancel()
-		return nil, c.cluster.Ping(ctx)
-	})
+	last, previous := c.cache.start(cacheKey{reflect.TypeFor[connection](), "ping"},
+		pingInterval, func(ctx context.Context) (any, error) {
+			ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+			defer cancel()
+			return nil, c.cluster.Ping(ctx)
+		})
 	if !last.isDone() {
 		last = previous
 	}

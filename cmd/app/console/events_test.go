@@ -82,7 +82,8 @@ func TestEventsReportChangesAndAnOutage(t *testing.T) {
 		s := startOn(t, cluster, nil)
 		events := s.listen()
 		events.await(toneBad, 3*time.Second)
-		if r := s.get("/?at=3"); r.Status != http.StatusServiceUnavailable || !strings.Contains(r.Body, `data-address="/?at=3" data-refresh="always"`) {
+		if r := s.get("/?at=3"); r.Status != http.StatusServiceUnavailable ||
+			!strings.Contains(r.Body, `data-address="/?at=3" data-refresh="always"`) {
 			t.Errorf("before the first connection: got status %d, want a page that waits for that moment: %s", r.Status, r.Body)
 		}
 		cluster.Quorum.Start(node)
@@ -99,7 +100,8 @@ func TestEventsReportChangesAndAnOutage(t *testing.T) {
 
 		cluster.Quorum.Crash(node)
 		events.await(toneBad, 3*time.Second)
-		if r := s.await("/", "orders"); strings.Contains(r.Text, "Everything works") || !strings.Contains(r.Body, "has been unreachable since") {
+		if r := s.await("/", "orders"); strings.Contains(r.Text, "Everything works") ||
+			!strings.Contains(r.Body, "has been unreachable since") {
 			t.Errorf("during the outage: %s", r.Body)
 		}
 		cluster.Quorum.Start(node)

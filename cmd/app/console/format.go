@@ -18,7 +18,8 @@ const day = 24 * time.Hour
 // formats returns the functions of templates that do not depend on the request.
 func formats() template.FuncMap {
 	return template.FuncMap{
-		"num": num, "bytes": byteSize, "duration": human.Duration, "plural": plural, "percent": percent, "when": when, "ago": ago,
+		"num": num, "bytes": byteSize, "duration": human.Duration,
+		"plural": plural, "percent": percent, "when": when, "ago": ago,
 		"sentence": sentence, "prose": prose, "shell": shell, "dict": dict, "with_query": withQuery, "failure": failureOf,
 		"effect": effect, "beside": beside, "headline": headline, "command_for": advice.Command,
 	}

@@ -19,11 +19,15 @@ func TestFormats(t *testing.T) {
 	for i, c := range [][2]any{
 		{num(-123456), "-123,456"}, {num(new(int64(1000))), "1,000"}, {plural(1, "topic"), "1 topic"},
 		{percent(5, 0), "100.00%"},
-		{sentence("run `a <b>` or `c"), "Run <code>a &lt;b&gt;</code> or `c."}, {sentence("orders-3 has no leader"), "orders-3 has no leader."},
-		{shell("a.b-c"), "a.b-c"}, {shell("it's $x"), `'it'\''s $x'`}, {shell("a\xff\n'"), `$'a\xff\x0a\x27'`}, {shell(""), "''"},
-		{beside("Start it with `skiff a`.", "skiff a"), "Start it with this command."}, {beside("Run `skiff a` or `skiff b`.", "skiff a"), "Run `skiff a` or `skiff b`."},
+		{sentence("run `a <b>` or `c"), "Run <code>a &lt;b&gt;</code> or `c."},
+		{sentence("orders-3 has no leader"), "orders-3 has no leader."},
+		{shell("a.b-c"), "a.b-c"}, {shell("it's $x"), `'it'\''s $x'`},
+		{shell("a\xff\n'"), `$'a\xff\x0a\x27'`}, {shell(""), "''"},
+		{beside("Start it with `skiff a`.", "skiff a"), "Start it with this command."},
+		{beside("Run `skiff a` or `skiff b`.", "skiff a"), "Run `skiff a` or `skiff b`."},
 		{quorumLine(inspect.Node{State: "dead"}).Mark, "bad"},
-		{headline("a: <b>"), "<strong>a: &lt;b&gt;</strong>"}, {headline("a: " + strings.Repeat("b", 100)), "<strong>a:</strong> " + strings.Repeat("b", 100)},
+		{headline("a: <b>"), "<strong>a: &lt;b&gt;</strong>"},
+		{headline("a: " + strings.Repeat("b", 100)), "<strong>a:</strong> " + strings.Repeat("b", 100)},
 		{encoded, `{"title":"","unit":"","times":null,"series":[{"label":"lag","values":[1,null]}]}`},
 	} {
 		if fmt.Sprint(c[0]) != c[1] {
@@ -37,11 +41,13 @@ func TestAnyNameSurvivesALink(t *testing.T) {
 	for _, name := range []string{"a", "", ".", "..", "/", "//", "a/../b", "~", "~.", "%2F", "<b> ?#&+", "\xff\x00"} {
 		got, mux := "no page", http.NewServeMux()
 		mux.HandleFunc("/groups/{group}", func(_ http.ResponseWriter, r *http.Request) { got = (&request{Request: r}).name("group") })
-		address, err := (&url.URL{Scheme: "http", Host: "console", Path: "/"}).Parse(from.link("groups", name)) // resolves dots
+		// resolves dots
+		address, err := (&url.URL{Scheme: "http", Host: "console", Path: "/"}).Parse(from.link("groups", name))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if mux.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, address.String(), nil)); got != name || address.RawQuery != "at=7" {
+		if mux.ServeHTTP(httptest.NewRecorder(),
+			httptest.NewRequest(http.MethodGet, address.String(), nil)); got != name || address.RawQuery != "at=7" {
 			t.Errorf("%q became %q through %s", name, got, address)
 		}
 	}
@@ -65,7 +71,10 @@ func TestTypedMoments(t *testing.T) {
 func TestWindowShowsTheMomentAndStays(t *testing.T) {
 	now := time.Date(2026, 3, 2, 10, 30, 20, 0, time.UTC)
 	at := func(from, until time.Duration) *past.Moment {
-		return &past.Moment{Time: now.Add(-from), NextTime: now.Add(-until), Oldest: past.Point{Time: now.Add(-40 * day)}, Newest: past.Point{Time: now.Add(-time.Minute)}}
+		return &past.Moment{
+			Time: now.Add(-from), NextTime: now.Add(-until),
+			Oldest: past.Point{Time: now.Add(-40 * day)}, Newest: past.Point{Time: now.Add(-time.Minute)},
+		}
 	}
 	for age, want := range map[time.Duration]string{time.Hour: "1d", 2 * day: "7d", 30 * day: "all"} {
 		if w := windowOf("", at(age, age), now); w.name != want || len(w.ticks()) < 2 || len(w.ticks()) > ticksMax {
@@ -84,7 +93,9 @@ func TestWindowShowsTheMomentAndStays(t *testing.T) {
 }
 
 func TestPagesOfAList(t *testing.T) {
-	for page, want := range map[string]string{"": "[0 1] {1 2 5  /?page=2}", "2": "[2 3] {3 4 5 /?page=1 /?page=3}", "99": "[4] {5 5 5 /?page=2 }"} {
+	for page, want := range map[string]string{
+		"": "[0 1] {1 2 5  /?page=2}", "2": "[2 3] {3 4 5 /?page=1 /?page=3}", "99": "[4] {5 5 5 /?page=2 }",
+	} {
 		r := (&Console{}).newRequest(httptest.NewRequest(http.MethodGet, "/?page="+page, nil))
 		if got := fmt.Sprint(paginate(r, []int{0, 1, 2, 3, 4}, 2)); got != want {
 			t.Errorf("page %q: got %s, want %s", page, got, want)

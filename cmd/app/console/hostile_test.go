@@ -82,7 +82,8 @@ func TestRepeatedTopicInAnAssignmentCostsLittle(t *testing.T) {
 		s.commitOffset("billing", 1)
 		var assignment kmsg.ConsumerMemberAssignment
 		for n := range int32(10_000) {
-			assignment.Topics = append(assignment.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: "orders", Partitions: []int32{5_000 - n}})
+			assignment.Topics = append(assignment.Topics,
+				kmsg.ConsumerMemberAssignmentTopic{Topic: "orders", Partitions: []int32{5_000 - n}})
 		}
 		s.join("billing", kmsg.ConsumerMemberMetadata{}, assignment)
 		if n := allocatedBy(func() { s.await("/groups/billing", "Lag 2 records") }); n > 50<<20 {

@@ -59,7 +59,8 @@ func (c *Console) allGroups(r *request) func() part[allGroups] {
 // sampleLag keeps the history until ctx ends. It reads through the cache, so an open page adds no second sample.
 func (c *Console) sampleLag(ctx context.Context) {
 	for running := true; running; running = sleep.For(ctx, sample.Interval) {
-		l, _ := c.cache.start(cacheKey{kind: reflect.TypeFor[allGroups]()}, c.lag.pace.maxAge(), func(ctx context.Context) (any, error) { return c.lag.load(ctx) })
+		l, _ := c.cache.start(cacheKey{kind: reflect.TypeFor[allGroups]()},
+			c.lag.pace.maxAge(), func(ctx context.Context) (any, error) { return c.lag.load(ctx) })
 		<-l.done // the cache ends the load with ctx
 		all, _ := l.value.(allGroups)
 		lags := map[string]float64{} // stays empty after a failure, which the pages show

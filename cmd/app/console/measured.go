@@ -37,7 +37,8 @@ func measureAge(items int) time.Duration {
 	return 2*time.Second + time.Duration(items)*time.Millisecond
 }
 
-// pace remembers the items of the last load, where the metadata does not show their number. It is safe for concurrent use.
+// pace remembers the items of the last load, where the metadata does not show their number.
+// It is safe for concurrent use.
 type pace struct{ items atomic.Int64 }
 
 func (p *pace) maxAge() time.Duration { return measureAge(int(p.items.Load())) }
@@ -90,7 +91,8 @@ func verdictOf(f *finding.Finding) verdict { return verdictFrom(past.VerdictOf(f
 
 // currentVerdict does not call anything healthy while the console cannot follow the metadata.
 func (c *Console) currentVerdict(r *request, v past.Verdict) verdict {
-	if status := c.past.Status(); !r.Past && status.Cause != "" && (v.Level == finding.LevelOK || v.Level == finding.LevelNote) {
+	status := c.past.Status()
+	if !r.Past && status.Cause != "" && (v.Level == finding.LevelOK || v.Level == finding.LevelNote) {
 		return verdict{toneWarn, "This page may be outdated.", human.Sentences(status.Cause), advice.Args{"skiff", "doctor"}, nil}
 	}
 	return verdictFrom(v)
@@ -204,7 +206,8 @@ func (c *Console) runningMoves(r *request) []runningMove {
 	return rows
 }
 
-// measureMoves omits the sizes that it cannot read. The verdict of the page already names a broker that does not respond.
+// measureMoves omits the sizes that it cannot read.
+// The verdict of the page already names a broker that does not respond.
 func measureMoves(r *request, cluster *inspect.Cluster, shown []past.Move) map[inspect.PartitionID]string {
 	facts := explain.Facts{Image: r.Image}
 	return fetch(r, "moves", measureAge(len(shown)), func(ctx context.Context) (map[inspect.PartitionID]string, error) {

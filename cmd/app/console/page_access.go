@@ -103,8 +103,9 @@ func (c *Console) accessPage(r *request) (*view, error) {
 	}
 	d := accessData{
 		Verdict: accessVerdict(protection.Value), Protection: protection, Origins: origins, Filter: r.filter(),
-		Denials: accessList(r, "denials", grants.Denials, nil), Users: accessList(r, "users", userRowsOf(users.Value, origins.Value), users.Err),
-		Tokens: accessList(r, "tokens", tokens.Value, tokens.Err), Quotas: accessList(r, "quotas", quotas.Value, quotas.Err),
+		Denials: accessList(r, "denials", grants.Denials, nil),
+		Users:   accessList(r, "users", userRowsOf(users.Value, origins.Value), users.Err),
+		Tokens:  accessList(r, "tokens", tokens.Value, tokens.Err), Quotas: accessList(r, "quotas", quotas.Value, quotas.Err),
 		Certificates: accessList(r, "certificates", protection.Value.Certificates, protection.Err),
 		Commands: []command{
 			{"Create a user, or change a password", "skiff user set NAME"},
@@ -160,8 +161,10 @@ func aclRowsOf(acls []fsm.ACL) []aclRow {
 	rows := make([]aclRow, len(acls))
 	for i, a := range acls {
 		rows[i] = aclRow{
-			ACL: a, Permission: word(kmsg.ACLPermissionType(a.Permission)), Operation: word(kmsg.ACLOperation(a.Operation)), Resource: word(kmsg.ACLResourceType(a.ResourceType)),
-			Prefixed: kmsg.ACLResourcePatternType(a.PatternType) == kmsg.ACLResourcePatternTypePrefixed, text: strings.ToLower(a.String()),
+			ACL: a, Permission: word(kmsg.ACLPermissionType(a.Permission)),
+			Operation: word(kmsg.ACLOperation(a.Operation)), Resource: word(kmsg.ACLResourceType(a.ResourceType)),
+			Prefixed: kmsg.ACLResourcePatternType(a.PatternType) == kmsg.ACLResourcePatternTypePrefixed,
+			text:     strings.ToLower(a.String()),
 		}
 		if row := &rows[i]; !row.Prefixed && a.ResourceName != "*" && (row.Resource == "topic" || row.Resource == "group") {
 			row.Link = row.Resource + "s"
@@ -169,7 +172,8 @@ func aclRowsOf(acls []fsm.ACL) []aclRow {
 	}
 	slices.SortFunc(rows, func(x, y aclRow) int {
 		a, b := x.ACL, y.ACL
-		return cmp.Or(cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.ResourceType, b.ResourceType), cmp.Compare(a.ResourceName, b.ResourceName), cmp.Compare(x.text, y.text))
+		return cmp.Or(cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.ResourceType, b.ResourceType),
+			cmp.Compare(a.ResourceName, b.ResourceName), cmp.Compare(x.text, y.text))
 	})
 	return rows
 }
@@ -194,7 +198,8 @@ func mergeOperations(rows []aclRow, origins inspect.Origins) (merged []aclRow) {
 func userRowsOf(credentials []fsm.ScramCredential, origins inspect.Origins) (rows []userRow) {
 	for _, c := range credentials {
 		origin := origins.Of(c)
-		if last := len(rows) - 1; last >= 0 && rows[last].Name == c.User && rows[last].Origin.Principal == origin.Principal && rows[last].Origin.ClientAddress == origin.ClientAddress {
+		if last := len(rows) - 1; last >= 0 && rows[last].Name == c.User &&
+			rows[last].Origin.Principal == origin.Principal && rows[last].Origin.ClientAddress == origin.ClientAddress {
 			rows[last].Mechanisms = append(rows[last].Mechanisms, c.Mechanism)
 		} else {
 			rows = append(rows, userRow{c.User, []fsm.ScramMechanism{c.Mechanism}, origin})
@@ -212,8 +217,9 @@ func accessVerdict(p doctor.Protection) verdict {
 	}
 	switch {
 	case p.Off:
-		return verdict{Tone: toneWarn, Headline: "Security is off.", Detail: "Every client that reaches the cluster may read, write and delete everything. " +
-			"`skiff up --secure` creates a cluster with TLS, logins and ACLs; docs/operate/security.md shows how to secure this one."}
+		return verdict{Tone: toneWarn, Headline: "Security is off.",
+			Detail: "Every client that reaches the cluster may read, write and delete everything. " +
+				"`skiff up --secure` creates a cluster with TLS, logins and ACLs; docs/operate/security.md shows how to secure this one."}
 	case detail != "":
 		return verdict{Tone: toneWarn, Headline: "The cluster is only partly protected.", Detail: detail}
 	}

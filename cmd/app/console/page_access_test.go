@@ -31,7 +31,10 @@ const consolePassword = "a long enough password"
 func (s *site) allow(operator, principal, topic string) {
 	s.t.Helper()
 	entry := func(op kmsg.ACLOperation) *metadatav1.AccessControlEntry {
-		return &metadatav1.AccessControlEntry{ResourceType: 2, ResourceName: topic, PatternType: 3, Principal: principal, Host: "*", Operation: int32(op), Permission: 3}
+		return &metadatav1.AccessControlEntry{
+			ResourceType: 2, ResourceName: topic, PatternType: 3,
+			Principal: principal, Host: "*", Operation: int32(op), Permission: 3,
+		}
 	}
 	_, err := s.cluster.Controller().CreateAcls(s.t.Context(), &controllerv1.CreateAclsRequest{
 		Context: &controllerv1.RequestContext{Cause: &metadatav1.Cause{Principal: operator}},
@@ -46,7 +49,8 @@ func TestAccessPageShowsGrantsWithTheirOrigin(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t)
-		s.await("/access", "Security is off.", "No ACLs.", "No user has", "No tokens.", "No client has a quota.", "No node uses TLS.")
+		s.await("/access", "Security is off.", "No ACLs.", "No user has",
+			"No tokens.", "No client has a quota.", "No node uses TLS.")
 		s.allow("Operator:ann", "User:<script>", "orders")
 		first := s.offset()
 		s.await("/access", "User:<script> read, write topic orders", "by Operator:ann", "ignored by 3 brokers")
@@ -54,19 +58,23 @@ func TestAccessPageShowsGrantsWithTheirOrigin(t *testing.T) {
 		// The page continues in the history where it has stopped.
 		s.allow("Operator:bob", "User:carol", "payments")
 		admin := kadm.NewClient(s.kafka)
-		_, err := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "carol", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "hunter2"}})
+		_, err := admin.AlterUserSCRAMs(t.Context(), nil,
+			[]kadm.UpsertSCRAM{{User: "carol", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "hunter2"}})
 		if err == nil {
 			_, err = admin.AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
-				Entity: kadm.ClientQuotaEntity{{Type: "user"}}, Ops: []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 2048}},
+				Entity: kadm.ClientQuotaEntity{{Type: "user"}},
+				Ops:    []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 2048}},
 			}})
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		now := s.await("/access", "by Operator:ann", "by Operator:bob", "carol SCRAM-SHA-256", "by User:ANONYMOUS", "default user producer_byte_rate 2.0 KiB/s")
+		now := s.await("/access", "by Operator:ann", "by Operator:bob", "carol SCRAM-SHA-256",
+			"by User:ANONYMOUS", "default user producer_byte_rate 2.0 KiB/s")
 		filtered := s.await("/access?q=CAROL+read", "read topic payments")
 		past := s.await(fmt.Sprint("/access?at=", first), "by Operator:ann", "keeps no history")
-		if strings.Contains(now.Text, "unknown") || strings.Contains(filtered.Text, "orders") || strings.Contains(past.Text, "carol") || strings.Contains(past.Text, "Security is") {
+		if strings.Contains(now.Text, "unknown") || strings.Contains(filtered.Text, "orders") ||
+			strings.Contains(past.Text, "carol") || strings.Contains(past.Text, "Security is") {
 			t.Errorf("now: %s\nfiltered: %s\npast: %s", now.Text, filtered.Text, past.Text)
 		}
 		var twin struct{ Grants []inspect.Grant }
@@ -80,11 +88,16 @@ func TestAccessPagePutsABadCertificateFirst(t *testing.T) {
 	t.Parallel()
 	valid := doctor.Certificate{State: doctor.CertificateValid}
 	for state, want := range map[string]string{
-		doctor.CertificateValid: "warn The cluster is only partly protected.", doctor.CertificateExpired: "bad The certificate of broker 2 on listener SSL expired at 1970",
-		doctor.CertificateExpiresSoon: "warn The certificate of broker 2 is valid only until 1970-01-01", doctor.CertificateNotReloaded: "warn Broker 2 cannot load its new certificate",
+		doctor.CertificateValid:       "warn The cluster is only partly protected.",
+		doctor.CertificateExpired:     "bad The certificate of broker 2 on listener SSL expired at 1970",
+		doctor.CertificateExpiresSoon: "warn The certificate of broker 2 is valid only until 1970-01-01",
+		doctor.CertificateNotReloaded: "warn Broker 2 cannot load its new certificate",
 	} {
-		v := accessVerdict(doctor.Protection{Weaknesses: []string{"a port is open"}, Certificates: []doctor.Certificate{valid, {Role: "broker", ID: 2, Listener: "SSL", State: state, Expires: time.Unix(0, 0).UTC()}}})
-		if got := fmt.Sprint(v.Tone, " ", v.Headline); !strings.HasPrefix(got, want) || !strings.HasSuffix(v.Detail, "A port is open.") {
+		v := accessVerdict(doctor.Protection{Weaknesses: []string{"a port is open"}, Certificates: []doctor.Certificate{
+			valid, {Role: "broker", ID: 2, Listener: "SSL", State: state, Expires: time.Unix(0, 0).UTC()},
+		}})
+		got := fmt.Sprint(v.Tone, " ", v.Headline)
+		if !strings.HasPrefix(got, want) || !strings.HasSuffix(v.Detail, "A port is open.") {
 			t.Errorf("%s: got %+v", state, v)
 		}
 	}
@@ -97,7 +110,8 @@ func TestConsoleWithoutALoginStaysOnLoopback(t *testing.T) {
 		if _, err := (Access{}).Check(address); err == nil || !strings.Contains(err.Error(), "has no login") {
 			t.Errorf("%s without a login: %v", address, err)
 		}
-		if warnings, err := (Access{Users: login.Users{Password: consolePassword}}).Check(address); err != nil || len(warnings) != 1 {
+		warnings, err := (Access{Users: login.Users{Password: consolePassword}}).Check(address)
+		if err != nil || len(warnings) != 1 {
 			t.Errorf("%s without TLS: %q, %v", address, warnings, err)
 		}
 	}
@@ -119,14 +133,18 @@ func TestNothingBeforeTheLoginNamesTheCluster(t *testing.T) {
 				r.SetBasicAuth(user.Username(), password)
 			}
 			gate.ServeHTTP(w, r)
-			return w.Code == http.StatusInternalServerError || slices.ContainsFunc([]string{"payroll", s.console.cluster.ClusterID(), "?at="}, func(text string) bool {
-				return text != "" && bytes.Contains(w.Body.Bytes(), []byte(text))
-			})
+			return w.Code == http.StatusInternalServerError ||
+				slices.ContainsFunc([]string{"payroll", s.console.cluster.ClusterID(), "?at="}, func(text string) bool {
+					return text != "" && bytes.Contains(w.Body.Bytes(), []byte(text))
+				})
 		}
 		if !reveals("/", url.UserPassword(login.Admin, consolePassword)) {
 			t.Fatal("the check does not find the cluster on the overview")
 		}
-		for _, path := range []string{"/", "/none", "/login", "/login?format=json&at=1", "/healthz", "/favicon.ico", "/assets/", "/assets/none", "/assets/%2e%2e/changes", "/assets%2f", "/events"} {
+		for _, path := range []string{
+			"/", "/none", "/login", "/login?format=json&at=1", "/healthz", "/favicon.ico",
+			"/assets/", "/assets/none", "/assets/%2e%2e/changes", "/assets%2f", "/events",
+		} {
 			if reveals(path, nil) {
 				t.Errorf("%s shows the cluster without a login", path)
 			}

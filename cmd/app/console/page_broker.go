@@ -50,7 +50,8 @@ func (c *Console) brokerPage(r *request) (*view, error) {
 	}
 	b, ok := r.Image.Broker(id)
 	if !ok {
-		return nil, notFound(fmt.Sprintf("`skiff explain broker %d` says why", id), "no broker %d is registered%s", id, thenOrNow(r))
+		return nil, notFound(fmt.Sprintf("`skiff explain broker %d` says why", id), "no broker %d is registered%s",
+			id, thenOrNow(r))
 	}
 	var down error
 	if b.Fenced {
@@ -62,7 +63,8 @@ func (c *Console) brokerPage(r *request) (*view, error) {
 	d := memo(r, fmt.Sprint("broker ", id), func() inspect.BrokerDetails { return inspect.BrokerOf(r.Image, b) })
 	d.CopyMeasures(measured.Value.Value.Broker)
 	data := brokerData{
-		brokerRow: c.brokerRowOf(r, d.Broker), Details: d, Verdict: c.currentVerdict(r, c.past.BrokerVerdict(r.moment, id)), Progress: progress(),
+		brokerRow: c.brokerRowOf(r, d.Broker), Details: d,
+		Verdict: c.currentVerdict(r, c.past.BrokerVerdict(r.moment, id)), Progress: progress(),
 		Measurement: measurementOf("Sizes and disks", measured), Followed: d.Replicas - d.Led, Configs: configs(),
 		Why: r.moment.Why(past.Broker(id), whyMax), Commands: brokerCommands(d.Broker), Show: r.FormValue("show"),
 	}
@@ -110,7 +112,8 @@ func replicasToShow(d inspect.BrokerDetails, show string) []inspect.BrokerReplic
 		return show != "" && (p.Leader == d.ID) != (show == "led")
 	})
 	slices.SortStableFunc(list, func(a, b inspect.BrokerReplica) int {
-		return cmp.Or(falseFirst(a.InISR && !a.Offline, b.InISR && !b.Offline), falseFirst(isInternal(a.Topic), isInternal(b.Topic)))
+		return cmp.Or(falseFirst(a.InISR && !a.Offline, b.InISR && !b.Offline),
+			falseFirst(isInternal(a.Topic), isInternal(b.Topic)))
 	})
 	return list
 }

@@ -57,7 +57,8 @@ func (c *Console) brokersPage(r *request) (*view, error) {
 		rows, twin = append(rows, row), append(twin, row.Broker)
 	}
 	slices.SortStableFunc(rows, func(a, b brokerRow) int { return falseFirst(a.isHealthy(), b.isHealthy()) })
-	data := brokersData{Verdict: c.currentVerdict(r, c.past.ClusterVerdict(r.moment)), Measurement: measurementOf("Sizes, disks and traffic", measured)}
+	data := brokersData{Verdict: c.currentVerdict(r,
+		c.past.ClusterVerdict(r.moment)), Measurement: measurementOf("Sizes, disks and traffic", measured)}
 	for _, row := range rows {
 		data.add(row)
 	}
@@ -85,5 +86,6 @@ func (d *brokersData) add(b brokerRow) {
 		d.Active++
 	}
 	d.OutOfISR, d.Replicas = d.OutOfISR+b.OutOfISR, d.Replicas+b.Replicas
-	d.In, d.Out, d.SizeBytes = inspect.Plus(d.In, b.In.Now()), inspect.Plus(d.Out, b.Out.Now()), inspect.Plus(d.SizeBytes, b.SizeBytes)
+	d.In, d.Out, d.SizeBytes = inspect.Plus(d.In, b.In.Now()), inspect.Plus(d.Out,
+		b.Out.Now()), inspect.Plus(d.SizeBytes, b.SizeBytes)
 }

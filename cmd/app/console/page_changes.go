@@ -15,7 +15,8 @@ import (
 
 const (
 	changesPerPage = 40
-	// linesPerChange is how many changed things the page lists for one decision. The JSON twin has up to linesPerChangeJSON.
+	// linesPerChange is how many changed things the page lists for one decision.
+	// The JSON twin has up to linesPerChangeJSON.
 	linesPerChange     = 12
 	linesPerChangeJSON = 1000
 	// failuresTab is the value of ?lane= for the failures of all lanes.
@@ -55,7 +56,8 @@ func (c *Console) changesPage(r *request) (*view, error) {
 		data.Tabs = append(data.Tabs, navEntry{name, r.with("lane", lane, "before", ""), string(lane) == data.Lane})
 	}
 	for _, e := range found.Events {
-		if name := e.Time.UTC().Format("Monday, 2 January 2006"); len(data.Days) == 0 || data.Days[len(data.Days)-1].Day != name {
+		name := e.Time.UTC().Format("Monday, 2 January 2006")
+		if len(data.Days) == 0 || data.Days[len(data.Days)-1].Day != name {
 			data.Days = append(data.Days, changesOfDay{Day: name})
 		}
 		last := &data.Days[len(data.Days)-1]
@@ -73,7 +75,8 @@ func (c *Console) changesPage(r *request) (*view, error) {
 	return &view{Title: "Changes", Data: data}, nil
 }
 
-// changesTwin returns the rows of `skiff history`, oldest first. A row of the kind "left_out" stands for those that are cut.
+// changesTwin returns the rows of `skiff history`, oldest first.
+// A row of the kind "left_out" stands for those that are cut.
 func changesTwin(r *request, events []past.Event, older int64) []inspect.Change {
 	rows := []inspect.Change{}
 	if older > 0 {
@@ -102,16 +105,19 @@ func changesQuery(r *request, data changes) (past.Query, error) {
 	case lane == "" || slices.Contains(past.Lanes, lane):
 		query.Lane = lane
 	default:
-		return query, badRequest("use failures, quorum, brokers, partitions or operators", "%q is not a lane of the time line", lane)
+		return query, badRequest("use failures, quorum, brokers, partitions or operators",
+			"%q is not a lane of the time line", lane)
 	}
 	var err error
 	if query.Before, err = strconv.ParseInt(cmp.Or(r.query.Get("before"), "0"), 10, 64); err != nil || query.Before < 0 {
-		return query, badRequest("use a metadata offset such as 8123", "before=%s is not a metadata offset", r.query.Get("before"))
+		return query, badRequest("use a metadata offset such as 8123", "before=%s is not a metadata offset",
+			r.query.Get("before"))
 	}
 	return query, nil
 }
 
-// following returns the change after the moment of a request, or nil. A time that a person remembers may be a little early.
+// following returns the change after the moment of a request, or nil.
+// A time that a person remembers may be a little early.
 func (c *Console) following(r *request) *past.Event {
 	if r.moment.Next < 0 {
 		return nil

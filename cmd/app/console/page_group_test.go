@@ -30,7 +30,9 @@ func oneCoordinator(t *testing.T) *brokerdtest.Cluster {
 	})
 	c.CreateTopic("orders", 1, 1, nil)
 	for range 3 {
-		if err := c.Client().ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Timestamp: time.Now().Add(-2 * time.Hour)}).FirstErr(); err != nil {
+		err := c.Client().ProduceSync(t.Context(),
+			&kgo.Record{Topic: "orders", Timestamp: time.Now().Add(-2 * time.Hour)}).FirstErr()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -61,7 +63,8 @@ func TestGroupPagesShowTheStuckMemberFirst(t *testing.T) {
 		}
 		s.commitOffset("billing", 1)
 		before := s.offset()
-		s.cluster.Client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.InstanceID("worker-1"), kgo.DisableAutoCommit())
+		s.cluster.Client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"),
+			kgo.InstanceID("worker-1"), kgo.DisableAutoCommit())
 		const stuck = "Group billing is stuck: member worker-1 on"
 		list := s.await("/groups", stuck, "skiff topic consume orders --partition 0 --from 1", "1 to 50 of 51")
 		if first := strings.Index(list.Text, "billing stuck 2"); first < 0 || first > strings.Index(list.Text, "audit-00") {
@@ -72,7 +75,8 @@ func TestGroupPagesShowTheStuckMemberFirst(t *testing.T) {
 		s.await("/groups?q=AUDIT-07+", "1 group with this filter")
 		s.await("/topics/orders", "Groups that read orders All 51", "billing stuck 2")
 		page := s.await("/groups/billing", stuck, "Lag 2 records", "Lag in time 2h", "orders-0 stuck",
-			"sampled by the console since", "only one member", "skiff group reset billing --to-latest --dry-run", "Broker 1 leads __consumer_offsets-0")
+			"sampled by the console since", "only one member",
+			"skiff group reset billing --to-latest --dry-run", "Broker 1 leads __consumer_offsets-0")
 		if !strings.Contains(html.UnescapeString(page.Body), `2,2]`) {
 			t.Errorf("the chart lacks the lag: %s", page.Body)
 		}
@@ -173,6 +177,7 @@ func TestTransactionsPageHasTheCommandForAHangingOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.cluster.Start(broker)
-		s.await("/transactions", "hangs in orders-0: no coordinator has it", "1 record", "skiff txn abort orders-0 --start-offset 3")
+		s.await("/transactions", "hangs in orders-0: no coordinator has it",
+			"1 record", "skiff txn abort orders-0 --start-offset 3")
 	})
 }

@@ -27,7 +27,8 @@ func (c *Console) groupsPage(r *request) (*view, error) {
 		return &view{JSON: lag.Summaries(all.Value.groups, r.query.Get("topic"))}, all.Err
 	}
 	p := &groupList{
-		Filter: r.filter(), Topic: r.query.Get("topic"), Sort: r.query.Get("sort"), Err: all.Err, Warnings: all.Value.warnings,
+		Filter: r.filter(), Topic: r.query.Get("topic"),
+		Sort: r.query.Get("sort"), Err: all.Err, Warnings: all.Value.warnings,
 		Verdict: groupsVerdict(all.Value), At: all.At, Old: time.Since(all.At) > lag.Patience,
 	}
 	list := slices.Clone(all.Value.list)

@@ -48,7 +48,8 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 	}
 	state, ok := t.Topic.Partition(n)
 	if !ok {
-		return nil, notFound(fmt.Sprintf("its partitions are 0 to %d", t.Partitions-1), "topic %s has no partition %d%s", t.Name, n, thenOrNow(r))
+		return nil, notFound(fmt.Sprintf("its partitions are 0 to %d", t.Partitions-1),
+			"topic %s has no partition %d%s", t.Name, n, thenOrNow(r))
 	}
 	measured := measureTopic(r, c.cluster, t.Topic, n)
 	c.awaitAdvice(r)
@@ -59,7 +60,8 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 	shown := inspect.TopicOf(r.Image, t.Topic, n)
 	shown.CopyMeasures(measured.Value.Value.Topic)
 	data := partitionData{
-		Topic: t.Name, Partition: shown.Partitions[0], MinISR: state.RequiredISR(t.MinISR), Name: fmt.Sprintf("%s-%d", t.Name, n),
+		Topic: t.Name, Partition: shown.Partitions[0],
+		MinISR: state.RequiredISR(t.MinISR), Name: fmt.Sprintf("%s-%d", t.Name, n),
 		Verdict: c.currentVerdict(r, c.past.PartitionVerdict(r.moment, t, n)), Explanation: explained[0],
 		Measurement: measurementOf("Offsets, lag and sizes", measured),
 	}
@@ -67,7 +69,8 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 	data.Why = memo(r, data.Name, func() []past.Event { return r.moment.Why(past.Partition(t.Name, n), whyMax) })
 	data.Warnings = data.Measurement.notes()
 	for _, log := range data.Logs {
-		row := replicaRow{ReplicaLog: log, Role: live.RoleOf(state, log.Broker), Standing: c.past.Facts(r.moment, log.Broker).OfReplica(state, log.Broker)}
+		row := replicaRow{ReplicaLog: log, Role: live.RoleOf(state,
+			log.Broker), Standing: c.past.Facts(r.moment, log.Broker).OfReplica(state, log.Broker)}
 		if b, ok := r.Image.Broker(log.Broker); ok {
 			row.Rack = b.Rack
 		}
@@ -77,7 +80,8 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 	if len(state.Adding)+len(state.Removing) > 0 {
 		data.Commands = append(data.Commands, command{"Cancel the move", "skiff reassign cancel " + shell(data.Name)})
 	} else if data.Explanation.MayElectPreferred {
-		data.Commands = append(data.Commands, command{"Let the preferred replica lead", "skiff elect --preferred " + shell(data.Name)})
+		data.Commands = append(data.Commands,
+			command{"Let the preferred replica lead", "skiff elect --preferred " + shell(data.Name)})
 	}
 	data.Commands = append(data.Commands, command{"Plan to move replicas", "skiff reassign plan --topic " + shell(t.Name)})
 	return &view{Title: data.Name, Data: data}, nil

@@ -79,10 +79,12 @@ type quorumTwin struct {
 func (c *Console) quorumPage(r *request) (*view, error) {
 	terms := r.moment.Terms(termsMax)
 	data := quorumData{
-		Progress: fetchProgress(r, c.cluster)(), Offset: r.Offset, Epoch: r.Image.ControllerEpoch(), Verdict: c.currentVerdict(r, live.TermVerdict(r.moment)),
+		Progress: fetchProgress(r, c.cluster)(), Offset: r.Offset,
+		Epoch: r.Image.ControllerEpoch(), Verdict: c.currentVerdict(r, live.TermVerdict(r.moment)),
 		Commands: []command{
 			{"Hand over to another voter", "skiff quorum transfer"}, {"Add a voter", "skiff quorum add ID@HOST:PORT"},
-			{"Replace a voter that has lost its disk", "skiff quorum replace ID"}, {"Save a snapshot of the metadata", "skiff snapshot save FILE"},
+			{"Replace a voter that has lost its disk", "skiff quorum replace ID"},
+			{"Save a snapshot of the metadata", "skiff snapshot save FILE"},
 		},
 	}
 	data.Why = r.moment.Changes(past.Query{Lane: past.LaneQuorum, Limit: whyMax}).Events
@@ -99,7 +101,8 @@ func (c *Console) quorumPage(r *request) (*view, error) {
 	return &view{Title: "Quorum", Data: data, JSON: twin}, nil
 }
 
-// setProgress compares the nodes with each other, and not with the page's metadata, which may be newer than their status.
+// setProgress compares the nodes with each other, and not with the page's metadata, which may be newer than their
+// status.
 func (c *Console) setProgress(r *request, d *quorumData) {
 	p := d.Progress.Value
 	d.Verdict = verdictFrom(p.Verdict())

@@ -40,12 +40,14 @@ func (c *Console) recordPage(r *request) (*view, error) {
 	if err != nil {
 		return nil, err
 	}
-	read := fmt.Sprintf("skiff topic consume %s --partition %d --from %d -n 1", shell(data.Topic), data.Partition, data.Offset)
+	read := fmt.Sprintf("skiff topic consume %s --partition %d --from %d -n 1",
+		shell(data.Topic), data.Partition, data.Offset)
 	if !data.Committed {
 		read += " --isolation read_uncommitted"
 	}
 	data.Commands = []command{{"Print this record", read + " -o json"}, {"Save its value", read + " --format raw > value"}}
-	return &view{Title: fmt.Sprintf("%s-%d at offset %d", data.Topic, data.Partition, data.Offset), Data: data, JSON: data.Excerpt, Still: true}, nil
+	return &view{Title: fmt.Sprintf("%s-%d at offset %d",
+		data.Topic, data.Partition, data.Offset), Data: data, JSON: data.Excerpt, Still: true}, nil
 }
 
 // readRecord calls use with the record that the path names.
@@ -80,7 +82,8 @@ func (c *Console) serveDownload(w http.ResponseWriter, plain *http.Request) {
 	err := c.downloads.take(ctx)
 	if err == nil {
 		defer c.downloads.release()
-		err = c.readRecord(r, records.Cut{Bytes: math.MaxInt}, func(_ context.Context, e records.Excerpt, _ bool) { found = e })
+		err = c.readRecord(r, records.Cut{Bytes: math.MaxInt},
+			func(_ context.Context, e records.Excerpt, _ bool) { found = e })
 	}
 	data := map[string][]byte{"key": found.Key, "value": found.Value}[part]
 	if err == nil && data == nil {

@@ -59,7 +59,8 @@ type recordList struct {
 func (c *Console) recordsPage(r *request) (*view, error) {
 	get := r.query.Get
 	data := &recordList{
-		Topic: r.name("topic"), Key: get("key"), Text: get("text"), Partition: get("partition"), From: strings.TrimSpace(get("from")), As: get("as"),
+		Topic: r.name("topic"), Key: get("key"), Text: get("text"),
+		Partition: get("partition"), From: strings.TrimSpace(get("from")), As: get("as"),
 		WithUncommitted: get("uncommitted") != "",
 	}
 	v := &view{Title: "Records of " + data.Topic, Data: data, Still: true}
@@ -138,7 +139,8 @@ func positionText(text string, now time.Time) string {
 
 // keyParameter returns the text that finds a key in the form.
 func keyParameter(key []byte) string {
-	if text := string(key); key == nil || text != "" && human.Printable(text) == text && !strings.HasPrefix(text, hexPrefix) {
+	text := string(key)
+	if key == nil || text != "" && human.Printable(text) == text && !strings.HasPrefix(text, hexPrefix) {
 		return text
 	}
 	return hexPrefix + hex.EncodeToString(key)
@@ -204,7 +206,8 @@ func (d *recordList) describe(r *request, q records.Query) {
 		byCause[d.Page.Failed[p]] = append(byCause[d.Page.Failed[p]], fmt.Sprint(p))
 	}
 	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
-		d.Failures = append(d.Failures, fmt.Sprintf("Partition %s cannot be read: %s", strings.Join(byCause[cause], ", "), cause))
+		d.Failures = append(d.Failures,
+			fmt.Sprintf("Partition %s cannot be read: %s", strings.Join(byCause[cause], ", "), cause))
 	}
 	d.Command = advice.Args{"skiff", "topic", "consume", d.Topic}
 	if _, err := strconv.Atoi(d.Partition); err == nil {
@@ -238,7 +241,8 @@ func (d *recordList) summary(q records.Query, searched bool) verdict {
 	v := verdict{Tone: toneOK, Headline: plural(found, "record") + where + ", newest first."}
 	v.Detail = "The next pages have " + plural(p.Unread, "older offset") + "."
 	if q.From != nil {
-		v.Headline, v.Detail = plural(found, "record")+where+", oldest first.", "The next pages have "+plural(p.Unread, "newer offset")+"."
+		v.Headline, v.Detail = plural(found, "record")+where+
+			", oldest first.", "The next pages have "+plural(p.Unread, "newer offset")+"."
 	}
 	if p.Unread == 0 {
 		v.Detail = "There are no more."

@@ -70,7 +70,8 @@ func (s *search) addMetadata(r *request) {
 	s.addNames("topic", part[[]string]{Value: names}, func(name string) string { return r.link("topics", name) })
 	if name, n, ok := inspect.CutPartition(strings.NewReplacer("/", "-", " ", "-").Replace(s.Query)); ok {
 		if t, ok := r.Image.TopicByName(name); ok && n < t.NumPartitions() {
-			s.Results = append(s.Results, searchResult{"partition", fmt.Sprintf("%s-%d", name, n), r.link("topics", name, n), true})
+			s.Results = append(s.Results,
+				searchResult{"partition", fmt.Sprintf("%s-%d", name, n), r.link("topics", name, n), true})
 		}
 	}
 	query, shown := strings.ToLower(s.Query), 0

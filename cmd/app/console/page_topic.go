@@ -56,7 +56,8 @@ func topicIn(r *request) (past.TopicSummary, error) {
 	name := r.name("topic")
 	t, ok := r.moment.Summary().Topic(name)
 	if !ok {
-		return t, notFound("`skiff history "+shell(name)+"` shows whether it has existed", "there is no topic %q%s", name, thenOrNow(r))
+		return t, notFound("`skiff history "+shell(name)+"` shows whether it has existed", "there is no topic %q%s",
+			name, thenOrNow(r))
 	}
 	return t, nil
 }
@@ -72,7 +73,8 @@ func (c *Console) topicPage(r *request) (*view, error) {
 	examples := memo(r, "examples of "+t.Name, func() []fsm.Partition { return live.WorstPartitions(t) })
 	data := topicData{
 		topicRow: topicRowOf(t, measured.Value.Value.sizes),
-		Verdict:  c.currentVerdict(r, c.past.TopicVerdict(r.moment, t, examples)), Offsets: measured.Value.Value.offsets, Measurement: measurementOf("Offsets and sizes", measured),
+		Verdict:  c.currentVerdict(r, c.past.TopicVerdict(r.moment, t, examples)),
+		Offsets:  measured.Value.Value.offsets, Measurement: measurementOf("Offsets and sizes", measured),
 		Configs: configs(), Why: r.moment.Why(past.Topic(t.Name), whyMax), Commands: topicCommands(t),
 	}
 	if !r.Past {
@@ -112,7 +114,8 @@ func measureTopic(r *request, cluster *inspect.Cluster, t *fsm.Topic, numbers ..
 	})()
 }
 
-// problemsFirst returns the partition numbers. It keeps their order if they fit on one page, where a problem stands out.
+// problemsFirst returns the partition numbers.
+// It keeps their order if they fit on one page, where a problem stands out.
 func problemsFirst(t past.TopicSummary) []int32 {
 	var byHealth [past.Leaderless + 1][]int32
 	for n, p := range t.Topic.Partitions() {

@@ -25,7 +25,8 @@ import (
 // appendTo writes records to partition 0. Only the leader acknowledges them.
 func (s *site) appendTo(topic string, records int) {
 	s.t.Helper()
-	cl := s.cluster.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+	cl := s.cluster.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 	defer cl.Close()
 	for range records {
 		if err := cl.ProduceSync(s.t.Context(), &kgo.Record{Topic: topic, Value: []byte("value")}).FirstErr(); err != nil {
@@ -53,22 +54,26 @@ func TestPagesNameTheBrokerThatIsDown(t *testing.T) {
 		first := s.cluster.Leader("orders", 0)
 		broker, healthy := fmt.Sprint("/brokers/", first.ID), fmt.Sprint("?at=", s.offset())
 		s.await("/topics", "Everything works.", "orders healthy 3 3", "511 B 1.5 KiB")
-		s.await("/topics/orders", "All partitions are healthy.", "0 7 511 B", "retention.ms 3600000 1h this topic", "with the default value")
+		s.await("/topics/orders", "All partitions are healthy.", "0 7 511 B",
+			"retention.ms 3600000 1h this topic", "with the default value")
 		s.await("/topics/orders/0", "orders-0 is healthy.", "in sync 7 0 511 B", "topic orders was created")
 		s.await(broker, "is healthy.", "orders-0 leader", "511 B", "applied up to", "sampled by the console since")
 
 		s.cluster.Crash(first)
 		down := fmt.Sprintf("because broker %d is down.", first.ID)
-		s.await("/topics/orders/0", "orders-0 is under-replicated, "+down, "2 of its 3 replicas are in sync", fmt.Sprintf("Broker %d was fenced at ", first.ID),
+		s.await("/topics/orders/0", "orders-0 is under-replicated, "+down, "2 of its 3 replicas are in sync",
+			fmt.Sprintf("Broker %d was fenced at ", first.ID),
 			"Start it", fmt.Sprint("skiff explain broker ", first.ID), "out of sync down", fmt.Sprintf("leader %d → ", first.ID))
 		s.await("/topics/orders", "3 of 3 partitions are under-replicated, "+down)
 		s.await("/topics", "orders 3 under-replicated")
 		s.await("/brokers", fmt.Sprintf("Free disk Broker %d down", first.ID), "3 out of sync")
-		s.await(broker, fmt.Sprintf("Broker %d is down.", first.ID), "does not report its disks", "cannot report the values of its file")
+		s.await(broker, fmt.Sprintf("Broker %d is down.", first.ID), "does not report its disks",
+			"cannot report the values of its file")
 
 		var partition partitionData
 		s.json("/topics/orders/0", &partition)
-		if epochs := partition.LeaderEpochs; len(epochs) != 2 || epochs[0].Leader != partition.Leader || epochs[0].Epoch != partition.LeaderEpoch ||
+		epochs := partition.LeaderEpochs
+		if len(epochs) != 2 || epochs[0].Leader != partition.Leader || epochs[0].Epoch != partition.LeaderEpoch ||
 			epochs[1].Leader != first.ID || epochs[1].Offset == 0 || epochs[0].Offset <= epochs[1].Offset {
 			t.Errorf("got the leader epochs %+v", epochs)
 		}
@@ -94,11 +99,13 @@ func TestPartitionPageNamesABrokenLinkAndTheLag(t *testing.T) {
 		follower := s.cluster.Broker(3 - leader.ID)
 		s.cluster.Quorum.Net.Partition(leader.Name, follower.Name)
 		s.appendTo("orders", 5)
-		s.await("/topics/orders/0", fmt.Sprintf("orders-0 is under-replicated, because broker %d is unable to catch up", follower.ID), "cannot connect to broker", "out of sync unable to catch up 0 5 0 B")
+		s.await("/topics/orders/0", fmt.Sprintf("orders-0 is under-replicated, because broker %d is unable to catch up",
+			follower.ID), "cannot connect to broker", "out of sync unable to catch up 0 5 0 B")
 		s.await(fmt.Sprint("/brokers/", follower.ID), "1 of its 1 replicas is out of sync")
 
 		s.cluster.Crash(leader)
-		s.await("/topics/orders/0", fmt.Sprintf("orders-0 has no leader, because broker %d is down.", leader.ID), "waiting for a leader")
+		s.await("/topics/orders/0", fmt.Sprintf("orders-0 has no leader, because broker %d is down.", leader.ID),
+			"waiting for a leader")
 	})
 }
 
@@ -159,14 +166,17 @@ func TestTwinsHaveTheDataOfTheCommands(t *testing.T) {
 func TestTopicPageShowsTheRestIfAPartIsDenied(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := startOn(t, brokerdtest.New(t, 1, 1, func(cfg *brokerd.Config) { cfg.Access = access.Settings{Enabled: true, AllowIfNoACL: true} }), nil)
+		s := startOn(t, brokerdtest.New(t, 1, 1, func(cfg *brokerd.Config) {
+			cfg.Access = access.Settings{Enabled: true, AllowIfNoACL: true}
+		}), nil)
 		s.cluster.CreateTopic("orders", 1, 1, map[string]*string{"retention.ms": new("-1")})
 		s.appendTo("orders", 7)
 		others := kadm.NewACLs().Topics("orders").Allow("User:other").Operations(kadm.OpAll).ResourcePatternType(kadm.ACLPatternLiteral)
 		if _, err := kadm.NewClient(s.kafka).CreateACLs(t.Context(), others); err != nil {
 			t.Fatal(err)
 		}
-		s.await("/topics/orders", "Offsets are not shown, because they need Describe on the topic.", "511 B", "retention.ms -1 no limit",
+		s.await("/topics/orders", "Offsets are not shown, because they need Describe on the topic.",
+			"511 B", "retention.ms -1 no limit",
 			"TOPIC_AUTHORIZATION_FAILED", "Cannot read all end offsets")
 	})
 }
@@ -176,16 +186,19 @@ func TestQuorumPageShowsAFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startOn(t, brokerdtest.New(t, 3, 1, nil), nil)
 		first := s.cluster.Quorum.Active()
-		s.await("/quorum", "The quorum is healthy.", fmt.Sprint("Active controller Node ", first.ID), "3 of 3", "1 voter may fail", "Broker 1 active")
+		s.await("/quorum", "The quorum is healthy.",
+			fmt.Sprint("Active controller Node ", first.ID), "3 of 3", "1 voter may fail", "Broker 1 active")
 		before := s.offset()
 		s.cluster.Quorum.Crash(first)
 		s.await("/quorum", "2 of 3", "the next failure stops the quorum", fmt.Sprintf("Node %d dead", first.ID))
 		s.offset()
 		var twin quorumTwin
-		if s.json("/quorum", &twin); len(twin.Terms) < 2 || twin.Terms[0].Node != twin.ActiveID || twin.Terms[0].Node == first.ID || len(twin.Sessions) != 1 {
+		if s.json("/quorum", &twin); len(twin.Terms) < 2 || twin.Terms[0].Node != twin.ActiveID ||
+			twin.Terms[0].Node == first.ID || len(twin.Sessions) != 1 {
 			t.Errorf("got the terms %+v, and %+v", twin.Terms, twin.Progress)
 		}
-		then := s.await(fmt.Sprint("/quorum?at=", before), fmt.Sprintf("Node %d was the last to become the active controller.", first.ID), "no history")
+		then := s.await(fmt.Sprint("/quorum?at=", before),
+			fmt.Sprintf("Node %d was the last to become the active controller.", first.ID), "no history")
 		s.lacks(then, "dead", "Healthy voters")
 	})
 }

@@ -45,7 +45,8 @@ func (c *Console) blockageOf(r *request) (b blockage) {
 		hanging := fetch(r, "hanging/"+r.User.Name, 3*measureAge(len(partitions)), func(ctx context.Context) (inspect.Result[[]txn.OpenTransaction], error) {
 			return txn.HangingIn(ctx, cluster, img, partitions)
 		})()
-		b.Hanging.Value, b.Hanging.Err, b.Warnings = hanging.Value.Value, hanging.Err, append(b.Warnings, hanging.Value.Warnings...)
+		b.Hanging.Value, b.Hanging.Err, b.Warnings = hanging.Value.Value, hanging.Err, append(b.Warnings,
+			hanging.Value.Warnings...)
 	}
 	return b
 }
@@ -139,7 +140,9 @@ func (c *Console) transactionsPage(r *request) (*view, error) {
 	for _, t := range open {
 		p.Open = append(p.Open, p.rowOf(t, t.Partitions[:min(len(t.Partitions), blockedMax)]))
 	}
-	p.Others, p.RestPager = paginate(r, slices.DeleteFunc(slices.Clone(survey.Others), func(t txn.ListedTransaction) bool { return !matches(t.TransactionalID, p.Filter) }), rowsMax)
+	p.Others, p.RestPager = paginate(r, slices.DeleteFunc(slices.Clone(survey.Others), func(t txn.ListedTransaction) bool {
+		return !matches(t.TransactionalID, p.Filter)
+	}), rowsMax)
 	p.HangingRows, p.HangingPager = paginateBy(r, "hanging", p.hangingRows(p.Hanging.Value), readersMax)
 	return &view{Title: "Transactions", Data: p}, nil
 }
@@ -202,7 +205,10 @@ func (c *Console) transactionPage(r *request) (*view, error) {
 	case p.IsOpen():
 		p.Verdict = openVerdict(p.transactionRow)
 	case p.State == "Blocked":
-		p.Verdict = verdict{Tone: toneBad, Headline: "The coordinator blocks this id.", Detail: "Its last record is malformed, so its producer cannot start.", Command: advice.Args{"skiff", "doctor"}}
+		p.Verdict = verdict{
+			Tone: toneBad, Headline: "The coordinator blocks this id.",
+			Detail: "Its last record is malformed, so its producer cannot start.", Command: advice.Args{"skiff", "doctor"},
+		}
 	default:
 		p.Verdict = verdict{Tone: toneOK, Headline: "This id has no open transaction."}
 	}

@@ -112,7 +112,8 @@ func (c *Console) load(p page, r *request) (*view, error) {
 }
 
 func (c *Console) unknownPage(r *request) (*view, error) {
-	return nil, notFound("search for a topic, a partition, a group or a broker, or start at the overview", "there is no page at %s", r.URL.Path)
+	return nil, notFound("search for a topic, a partition, a group or a broker, or start at the overview",
+		"there is no page at %s", r.URL.Path)
 }
 
 // statusError is an error with its HTTP status.

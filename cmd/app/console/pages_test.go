@@ -38,8 +38,10 @@ func TestOverviewShowsAFailureWithItsCauseAndThePastWithout(t *testing.T) {
 		before, beforeTime := s.offset(), time.Now()
 		time.Sleep(2 * time.Minute)
 		s.cluster.Crash(s.cluster.Broker(3))
-		now := s.await("/", "Broker 3 is down.", "Why orders-0 is under-replicated", "Broker 3 down", "Failure: broker 3", "Broker 3 is fenced and does not answer")
-		if n := strings.Count(now.Body, `<a class="cell warn"`); n != 6 || !strings.Contains(now.Body, `<use href="#failure"`) {
+		now := s.await("/", "Broker 3 is down.", "Why orders-0 is under-replicated",
+			"Broker 3 down", "Failure: broker 3", "Broker 3 is fenced and does not answer")
+		n := strings.Count(now.Body, `<a class="cell warn"`)
+		if n != 6 || !strings.Contains(now.Body, `<use href="#failure"`) {
 			t.Errorf("got %d marked squares, want 6, and a failure on the time line", n)
 		}
 		s.await("/?why=orders/4", "Why orders-4 is under-replicated")
@@ -54,7 +56,8 @@ func TestOverviewShowsAFailureWithItsCauseAndThePastWithout(t *testing.T) {
 			}
 		}
 		then := s.await(address, "Everything works.", "3 of 3 active")
-		if strings.Contains(then.Text, "Failure") || !strings.Contains(then.Body, `class="past"`) || !strings.Contains(then.Body, "unchanged until 00:04:") ||
+		if strings.Contains(then.Text, "Failure") || !strings.Contains(then.Body, `class="past"`) ||
+			!strings.Contains(then.Body, "unchanged until 00:04:") ||
 			!strings.Contains(then.Body, "/topics/orders"+address[1:]) {
 			t.Errorf("the past shows the failure, is not marked, or its links lead to the present: %s", then.Body)
 		}
@@ -101,14 +104,17 @@ func TestOverviewOfALargeClusterShowsBarsAndProblemsFirst(t *testing.T) {
 		s.cluster.Crash(s.cluster.Broker(down))
 		s.await("/", "is down.")
 		move := kadm.AlterPartitionAssignmentsReq{"a00": {0: {down}}}
-		if done, err := kadm.NewClient(s.cluster.Client()).AlterPartitionAssignments(t.Context(), move); err != nil || done.Error() != nil {
+		done, err := kadm.NewClient(s.cluster.Client()).AlterPartitionAssignments(t.Context(), move)
+		if err != nil || done.Error() != nil {
 			t.Fatal(err, done)
 		}
 		r := s.await("/", "z 1 without a leader 2 healthy 3", "1 to 25 of 26", "Running moves 1 partition", "a00-0")
-		if moves := r.Text[strings.Index(r.Text, "Running moves"):]; !strings.Contains(moves[:strings.Index(moves, "skiff reassign list")], "reassignment of") {
+		moves := r.Text[strings.Index(r.Text, "Running moves"):]
+		if !strings.Contains(moves[:strings.Index(moves, "skiff reassign list")], "reassignment of") {
 			t.Errorf("the move has no reason: %s", moves)
 		}
-		if strings.Contains(r.Body, `<a class="cell`) || strings.Index(r.Text, "z 1 without") > strings.Index(r.Text, "a00 1 healthy") {
+		if strings.Contains(r.Body, `<a class="cell`) ||
+			strings.Index(r.Text, "z 1 without") > strings.Index(r.Text, "a00 1 healthy") {
 			t.Errorf("got squares, or a healthy topic before one with a problem: %s", r.Text)
 		}
 		s.await("/?why=z&page=2", "has no leader", "Why z-", "26 to 26 of 26")
@@ -125,7 +131,8 @@ func TestTimeLineMarksARestore(t *testing.T) {
 		s.cluster.DestroyQuorum()
 		time.Sleep(time.Minute)
 		s.cluster.Restore(backup, witness)
-		if r := s.await("/", "was restored"); !strings.Contains(r.Body, "<title>The quorum was restored or recovered, and lineage 2 starts here.") {
+		r := s.await("/", "was restored")
+		if !strings.Contains(r.Body, "<title>The quorum was restored or recovered, and lineage 2 starts here.") {
 			t.Errorf("the time line has no gap: %s", r.Body)
 		}
 		s.await(fmt.Sprint("/?at=", lost), "Why lost-0")
@@ -172,7 +179,8 @@ func TestTwinOfChangesMarksWhatItLeavesOut(t *testing.T) {
 	events := []past.Event{{Detail: &quorumv1.HistoryEvent{ChangesLeftOut: 7}}}
 	r := (&Console{}).newRequest(httptest.NewRequest(http.MethodGet, "/changes?q=a", nil))
 	rows := changesTwin(r, events, 50)
-	if len(rows) != 2 || !strings.HasSuffix(rows[0].Change, "/changes?before=50&format=json&q=a") || !strings.HasPrefix(rows[1].Change, "and 7 more") {
+	if len(rows) != 2 || !strings.HasSuffix(rows[0].Change, "/changes?before=50&format=json&q=a") ||
+		!strings.HasPrefix(rows[1].Change, "and 7 more") {
 		t.Errorf("got %+v", rows)
 	}
 }
@@ -199,16 +207,20 @@ func TestSearchAndErrors(t *testing.T) {
 		}
 		s.await("/search?q=o", "orders topic", "orders.old topic")
 		for query, want := range map[string]string{
-			"orders": "/topics/orders", "orders-3": "/topics/orders/3", "broker+2": "/brokers/2", "BILL": "/groups/%3Cb%3E%2Fbilling",
+			"orders": "/topics/orders", "orders-3": "/topics/orders/3",
+			"broker+2": "/brokers/2", "BILL": "/groups/%3Cb%3E%2Fbilling",
 		} {
 			s.cluster.Await(query+" leads to "+want, func() bool { return s.get("/search?q="+query).Header.Get("Location") == want })
 		}
 		for path, status := range map[string]int{
-			"/nothing": 404, "/?at=noon": 400, "/?at=-1": 400, "/?at=99999": 404, "/changes?lane=x": 400, "/changes?before=x": 400,
+			"/nothing": 404, "/?at=noon": 400, "/?at=-1": 400,
+			"/?at=99999": 404, "/changes?lane=x": 400, "/changes?before=x": 400,
 		} {
 			page, twin := s.get(path), s.get(path, "Accept", "application/json")
-			if page.Status != status || !strings.Contains(page.Body, `id="moment"`) || twin.Status != status || !strings.Contains(twin.Body, `"fix"`) {
-				t.Errorf("%s: got %d and %d, want %d with a time line and a fix: %s", path, page.Status, twin.Status, status, twin.Body)
+			if page.Status != status || !strings.Contains(page.Body, `id="moment"`) ||
+				twin.Status != status || !strings.Contains(twin.Body, `"fix"`) {
+				t.Errorf("%s: got %d and %d, want %d with a time line and a fix: %s",
+					path, page.Status, twin.Status, status, twin.Body)
 			}
 		}
 	})

@@ -31,7 +31,8 @@ func toneOf(level finding.Level) tone {
 // effect returns what a decision did. If the query has selected one partition, that says more than the sum of all.
 func effect(e past.Event) string {
 	text := e.Effect
-	if lines := e.Detail.GetChanges(); len(lines) == 1 && e.Detail.GetChangesLeftOut() == 0 && lines[0].GetKind() == "partition" {
+	lines := e.Detail.GetChanges()
+	if len(lines) == 1 && e.Detail.GetChangesLeftOut() == 0 && lines[0].GetKind() == "partition" {
 		text = lines[0].GetText()
 	}
 	return strings.ReplaceAll(text, " -> ", " → ")

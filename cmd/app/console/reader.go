@@ -26,7 +26,8 @@ func (s slots) take(ctx context.Context) error {
 	case s <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return exit.Failed("try again, or use `skiff topic consume NAME`", "the console is busy with other requests for records")
+		return exit.Failed("try again, or use `skiff topic consume NAME`",
+			"the console is busy with other requests for records")
 	}
 }
 
@@ -49,7 +50,8 @@ func (c *Console) readTopic(r *request, read func(context.Context, *records.Topi
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return statusError{http.StatusForbidden, exit.Failed("a super user can allow it with `skiff acl add --allow-principal User:NAME --operation read --topic NAME`",
 			"%s may not read the records of %s", cmp.Or(r.User.Name, "the console"), r.name("topic"))}
-	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.InvalidTopicException), errors.Is(err, records.ErrNoRecord):
+	case errors.Is(err, kerr.UnknownTopicOrPartition),
+		errors.Is(err, kerr.InvalidTopicException), errors.Is(err, records.ErrNoRecord):
 		return statusError{http.StatusNotFound, err}
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		return statusError{http.StatusBadRequest, err}

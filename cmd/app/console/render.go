@@ -82,7 +82,8 @@ func (c *Console) newRenderer(name string) (*renderer, error) {
 		"past":      func() bool { return t.r.Past },
 		"offset":    func() int64 { return t.r.Offset },
 		"kept":      func() url.Values { return t.r.kept() },
-	}).ParseFS(templateFiles, "templates/layout.html", "templates/timeline.html", "templates/parts.html", "templates/measured.html", "templates/lag.html")
+	}).ParseFS(templateFiles, "templates/layout.html", "templates/timeline.html",
+		"templates/parts.html", "templates/measured.html", "templates/lag.html")
 	if err == nil {
 		_, err = t.New("content").Parse(string(content))
 	}

@@ -48,7 +48,8 @@ func (c *Console) newRequest(plain *http.Request) *request {
 
 func (r *request) wantsJSON() bool {
 	accept := r.Header.Get("Accept")
-	return r.query.Get("format") == "json" || strings.Contains(accept, "application/json") && !strings.Contains(accept, "text/html")
+	return r.query.Get("format") == "json" ||
+		strings.Contains(accept, "application/json") && !strings.Contains(accept, "text/html")
 }
 
 // isRefresh reports whether console.js will merge the response into an open page.
@@ -106,7 +107,8 @@ func (r *request) kept() url.Values {
 // address returns the address of this page.
 func (r *request) address() string { return addressOf(r.URL.EscapedPath(), changed(r.query)) }
 
-// here returns the address of this page with other parameters, given as names and values. Its list starts at the first page.
+// here returns the address of this page with other parameters, given as names and values.
+// Its list starts at the first page.
 func (r *request) here(pairs ...any) string {
 	return addressOf(r.URL.EscapedPath(), changed(changed(r.query, "page", ""), pairs...))
 }
@@ -151,7 +153,8 @@ func addressOf(path string, query url.Values) string {
 	return path + "?" + query.Encode()
 }
 
-// findMoment sets the moment of a request. If ?at= is invalid it sets the present, so that the error page has a time line.
+// findMoment sets the moment of a request.
+// If ?at= is invalid it sets the present, so that the error page has a time line.
 func (c *Console) findMoment(r *request) error {
 	asked := strings.TrimSpace(r.query.Get("at"))
 	r.query.Del("at")
@@ -220,7 +223,8 @@ func parseClock(text string, now time.Time) (time.Time, bool) {
 func parseClockSpan(text string, now time.Time) (begin, end time.Time, ok bool) {
 	text = strings.Replace(strings.TrimSpace(strings.TrimSuffix(text, "UTC")), "T", " ", 1)
 	for layout, unit := range map[string]time.Duration{
-		"15:04": time.Minute, time.TimeOnly: time.Second, time.DateOnly: day, "2006-01-02 15:04": time.Minute, time.DateTime: time.Second,
+		"15:04": time.Minute, time.TimeOnly: time.Second, time.DateOnly: day,
+		"2006-01-02 15:04": time.Minute, time.DateTime: time.Second,
 	} {
 		t, err := time.Parse(layout, text)
 		if err != nil {

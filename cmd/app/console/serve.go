@@ -47,8 +47,9 @@ func (c *Console) Serve(ctx context.Context, listener net.Listener, access Acces
 	defer gate.Close()
 	ctx, cancel := context.WithCancel(ctx)
 	server := &http.Server{
-		ConnState: strangers.track, ConnContext: withConn, ErrorLog: log.New(serverLog{loglimit.New(access.Logger, loglimit.DefaultInterval)}, "", 0),
-		Handler: gate, BaseContext: func(net.Listener) context.Context { return ctx }, MaxHeaderBytes: headerBytesMax,
+		ConnState: strangers.track, ConnContext: withConn,
+		ErrorLog: log.New(serverLog{loglimit.New(access.Logger, loglimit.DefaultInterval)}, "", 0),
+		Handler:  gate, BaseContext: func(net.Listener) context.Context { return ctx }, MaxHeaderBytes: headerBytesMax,
 		ReadTimeout: readTimeout, WriteTimeout: c.cfg.Timeout + writeTimeout, IdleTimeout: idleTimeout,
 	}
 	var all sync.WaitGroup
@@ -75,8 +76,8 @@ func (c *Console) Serve(ctx context.Context, listener net.Listener, access Acces
 	return err
 }
 
-// strangers limits the connections that are not serving an admitted request. Clients without a login could otherwise hold
-// all connections open.
+// strangers limits the connections that are not serving an admitted request. Clients without a login could otherwise
+// hold all connections open.
 type strangers struct{ queue *connlimit.Queue }
 
 type connKey struct{}

@@ -79,7 +79,8 @@ func squaresOf(r *request, t past.TopicSummary, bar bool, selected *partitionWhy
 		} else if n == stop {
 			attributes = ""
 		}
-		fmt.Fprintf(&out, `<a class="cell %s" href="%s%d#why" title="%s-%d: %s" data-swap%s></a>`, class, address, n, name, n, state, attributes)
+		fmt.Fprintf(&out, `<a class="cell %s" href="%s%d#why" title="%s-%d: %s" data-swap%s></a>`,
+			class, address, n, name, n, state, attributes)
 	}
 	row.Squares = template.HTML(out.String())
 	return row
@@ -113,7 +114,8 @@ func (c *Console) whyOf(r *request, topics []past.TopicSummary) *partitionWhy {
 		n, _ = t.Worst()
 	}
 	p, _ := t.Topic.Partition(n)
-	why := &partitionWhy{Topic: t.Name, Partition: n, Health: past.HealthOf(p, t.MinISR), Causes: r.moment.Why(past.Partition(t.Name, n), overviewCauses)}
+	why := &partitionWhy{Topic: t.Name, Partition: n, Health: past.HealthOf(p,
+		t.MinISR), Causes: r.moment.Why(past.Partition(t.Name, n), overviewCauses)}
 	why.Class = healthClass[why.Health]
 	for _, id := range p.Replicas {
 		role := live.RoleOf(p, id)

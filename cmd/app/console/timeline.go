@@ -128,13 +128,15 @@ func drawMarks(r *request, marks []past.Mark) template.HTML {
 			if m.Events > 1 {
 				text += "\nand " + plural(m.Events-1, "more change")
 			}
-			fmt.Fprintf(&out, `<a href="%s%d" tabindex="-1"><title>%s</title>`, address, m.Offset, template.HTMLEscapeString(text))
+			fmt.Fprintf(&out, `<a href="%s%d" tabindex="-1"><title>%s</title>`,
+				address, m.Offset, template.HTMLEscapeString(text))
 			x, floor := r.window.position(m.Time), (slices.Index(past.Lanes, m.Lane)+1)*laneHeight-2
 			if m.Failure {
 				fmt.Fprintf(&out, `<use href="#failure" x="%.2f%%" y="%d"/></a>`, x, floor)
 			} else {
 				height := min(laneHeight-3, 4+bits.Len(uint(m.Changes)))
-				fmt.Fprintf(&out, `<rect class="%s" x="%.2f%%" y="%d" width="4" height="%d" rx="1.5"/></a>`, m.Lane, x, floor-height, height)
+				fmt.Fprintf(&out, `<rect class="%s" x="%.2f%%" y="%d" width="4" height="%d" rx="1.5"/></a>`,
+					m.Lane, x, floor-height, height)
 			}
 		}
 	}

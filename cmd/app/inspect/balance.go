@@ -40,7 +40,8 @@ func (d Departure) String() string {
 	if d.Removing {
 		what = "is being removed"
 	}
-	return fmt.Sprintf("broker %d %s: %s (%s) left", d.Broker, what, human.Count(int(d.Replicas), "replica"), human.Bytes(d.Bytes))
+	return fmt.Sprintf("broker %d %s: %s (%s) left",
+		d.Broker, what, human.Count(int(d.Replicas), "replica"), human.Bytes(d.Bytes))
 }
 
 // BalancePlan lists moves. Moves has only the first of them if there are many.
@@ -86,12 +87,14 @@ func (p BalancePlan) String() string {
 // BalanceOf converts the controller's response.
 func BalanceOf(resp *controllerv1.DescribeBalanceResponse) Balance {
 	b := Balance{
-		Mode: resp.GetMode(), Waiting: resp.GetWaiting(), Problems: append([]string{}, resp.GetProblems()...), Running: resp.GetRunning(),
+		Mode: resp.GetMode(), Waiting: resp.GetWaiting(),
+		Problems: append([]string{}, resp.GetProblems()...), Running: resp.GetRunning(),
 		Departures: []Departure{}, Plan: BalancePlanOf(resp.GetPlan()),
 	}
 	for _, d := range resp.GetDepartures() {
 		b.Departures = append(b.Departures, Departure{
-			Broker: d.GetBrokerId(), Removing: d.GetRemoving(), Since: time.UnixMilli(d.GetSinceMs()).UTC(), Replicas: d.GetReplicas(), Bytes: d.GetBytes(),
+			Broker: d.GetBrokerId(), Removing: d.GetRemoving(),
+			Since: time.UnixMilli(d.GetSinceMs()).UTC(), Replicas: d.GetReplicas(), Bytes: d.GetBytes(),
 		})
 	}
 	return b

@@ -81,7 +81,8 @@ type BrokerReplica struct {
 // RegistrationOf returns what the metadata has about a broker, except OutOfISR and Partitions. Its cost is constant.
 func RegistrationOf(img *fsm.Image, b *fsm.Broker) BrokerDetails {
 	d := BrokerDetails{Incarnation: b.IncarnationID.String(), Partitions: []BrokerReplica{}, Broker: Broker{
-		ID: b.ID, State: BrokerActive, Epoch: new(b.Epoch), Rack: b.Rack, Replicas: img.NumReplicasOf(b.ID), Led: img.NumLedBy(b.ID),
+		ID: b.ID, State: BrokerActive, Epoch: new(b.Epoch), Rack: b.Rack,
+		Replicas: img.NumReplicasOf(b.ID), Led: img.NumLedBy(b.ID),
 		Directories: directoryNames(b.Directories), Cordoned: directoryNames(b.CordonedDirectories),
 	}}
 	if b.Fenced {
@@ -114,7 +115,8 @@ func BrokerOf(img *fsm.Image, b *fsm.Broker) BrokerDetails {
 			continue
 		}
 		r := BrokerReplica{
-			Topic: topic.Name(), Partition: id.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, InISR: slices.Contains(p.ISR, b.ID),
+			Topic: topic.Name(), Partition: id.Partition, Leader: p.Leader,
+			LeaderEpoch: p.LeaderEpoch, InISR: slices.Contains(p.ISR, b.ID),
 			Offline: !b.Online(p.DirectoryOf(b.ID)),
 		}
 		directory := p.DirectoryOf(b.ID)
@@ -241,7 +243,8 @@ func brokerAsServed(b kmsg.DescribeClusterResponseBroker, topics []Topic) Broker
 		if slices.Contains(p.Replicas, d.ID) {
 			d.Replicas++
 			d.add(BrokerReplica{
-				Topic: id.Topic, Partition: id.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, InISR: slices.Contains(p.ISR, d.ID),
+				Topic: id.Topic, Partition: id.Partition, Leader: p.Leader,
+				LeaderEpoch: p.LeaderEpoch, InISR: slices.Contains(p.ISR, d.ID),
 				Offline: !b.IsFenced && slices.Contains(p.Offline, d.ID),
 			})
 		}
@@ -281,6 +284,7 @@ func (c *Cluster) Registrations(ctx context.Context, img *fsm.Image, ids []int32
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	history, err := c.Events(ctx, UpTo(img, &quorumv1.HistoryRequest{BrokerIds: ids, Registrations: true, Newest: fencingEvents}))
+	history, err := c.Events(ctx,
+		UpTo(img, &quorumv1.HistoryRequest{BrokerIds: ids, Registrations: true, Newest: fencingEvents}))
 	return history.List, err
 }

@@ -68,7 +68,8 @@ func (a *Admin) awaitBroker(ctx context.Context, id int32) (r Readiness, _ error
 // checkInSync asks the broker itself, because another one may have older metadata.
 func (a *Admin) checkInSync(ctx context.Context, r *Readiness) error {
 	id := r.Broker.ID
-	dirs, silent := AskEach[*kmsg.DescribeLogDirsResponse](ctx, a, map[int32]kmsg.Request{id: kmsg.NewPtrDescribeLogDirsRequest()})
+	dirs, silent := AskEach[*kmsg.DescribeLogDirsResponse](ctx, a,
+		map[int32]kmsg.Request{id: kmsg.NewPtrDescribeLogDirsRequest()})
 	if r.Obstacle = silent[id]; r.Obstacle != nil {
 		return nil
 	}
@@ -97,13 +98,14 @@ func (a *Admin) checkInSync(ctx context.Context, r *Readiness) error {
 		return err
 	}
 	if i := slices.IndexFunc(d.Partitions, func(p BrokerReplica) bool { return !p.InISR && p.Leader >= 0 && !slices.Contains(adding[p.id()], id) }); i >= 0 {
-		r.Obstacle = fmt.Errorf("broker %d is not in the ISR of %s, which broker %d leads", id, d.Partitions[i].id(), d.Partitions[i].Leader)
+		r.Obstacle = fmt.Errorf("broker %d is not in the ISR of %s, which broker %d leads",
+			id, d.Partitions[i].id(), d.Partitions[i].Leader)
 	}
 	return nil
 }
 
-// checkVisible fails if the broker has replicas of topics that the user may not describe. Metadata omits those silently,
-// so the broker would seem to be in sync, and the operator would stop the next one.
+// checkVisible fails if the broker has replicas of topics that the user may not describe. Metadata omits those
+// silently, so the broker would seem to be in sync, and the operator would stop the next one.
 func (a *Admin) checkVisible(ctx context.Context, dirs *kmsg.DescribeLogDirsResponse, visible []Topic) error {
 	seen := map[string]bool{}
 	for _, t := range visible {
@@ -120,7 +122,8 @@ func (a *Admin) checkVisible(ctx context.Context, dirs *kmsg.DescribeLogDirsResp
 	}
 	named, err := a.topics(ctx, missing...) // a topic can also be missing because it was just deleted
 	if i := slices.IndexFunc(named, func(t Topic) bool { return errors.Is(t.Err, kerr.TopicAuthorizationFailed) }); i >= 0 {
-		return exit.Failed("grant Describe on all topics, or pass --controllers", "cannot check the replicas of topic %s: you may not describe it", named[i].Name)
+		return exit.Failed("grant Describe on all topics, or pass --controllers",
+			"cannot check the replicas of topic %s: you may not describe it", named[i].Name)
 	}
 	return err
 }

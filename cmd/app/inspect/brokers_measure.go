@@ -44,8 +44,8 @@ type Disk struct {
 // UsedBytes includes what others store in the file system.
 func (d Disk) UsedBytes() int64 { return d.TotalBytes - d.FreeBytes }
 
-// FullestDisk returns the disk with the least free space, or nil. A sum would be wrong for directories that share a file
-// system.
+// FullestDisk returns the disk with the least free space, or nil. A sum would be wrong for directories that share a
+// file system.
 func (b Broker) FullestDisk() (fullest *Disk) {
 	for i, d := range b.Disks {
 		if d.TotalBytes > 0 && (fullest == nil || d.FreeBytes < fullest.FreeBytes) {
@@ -130,7 +130,8 @@ func (c *Cluster) HealthReports(ctx context.Context) (map[int32]*quorumv1.Health
 			defer time.AfterFunc(slowNodeGrace, cancel).Stop()
 		}
 		for _, report := range r.reports {
-			if other, ok := newest[report.GetBrokerId()]; Milliseconds(report.GetAgeMs()) <= HealthAgeMax && (!ok || report.GetAgeMs() < other.GetAgeMs()) {
+			other, ok := newest[report.GetBrokerId()]
+			if Milliseconds(report.GetAgeMs()) <= HealthAgeMax && (!ok || report.GetAgeMs() < other.GetAgeMs()) {
 				newest[report.GetBrokerId()] = report
 			}
 		}
@@ -147,7 +148,8 @@ func (b *Broker) addHealth(h *quorumv1.BrokerHealth) {
 	}
 	for _, d := range h.GetDirectories() {
 		disk := Disk{
-			Path: d.GetPath(), ID: DirectoryText(d.GetDirectoryId()), Error: d.GetError(), FreeBytes: d.GetFreeBytes(), TotalBytes: d.GetTotalBytes(),
+			Path: d.GetPath(), ID: DirectoryText(d.GetDirectoryId()), Error: d.GetError(),
+			FreeBytes: d.GetFreeBytes(), TotalBytes: d.GetTotalBytes(),
 			State: strings.ToLower(strings.TrimPrefix(d.GetState().String(), "DIRECTORY_STATE_")),
 		}
 		if disk.Cordoned = slices.Contains(b.Cordoned, disk.ID); disk.State == DiskOK && IsNearlyFull(d) {

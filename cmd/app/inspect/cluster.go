@@ -121,7 +121,8 @@ func (c *Cluster) Close() {
 
 // ReloadCertificates follows the renewals of the client's certificate files until ctx ends.
 func (c *Cluster) ReloadCertificates(ctx context.Context) {
-	if store := cmp.Or(c.cfg.Credentials.QuorumTLS, c.cfg.Credentials.BrokerTLS); store != nil { // one file gives one store
+	store := cmp.Or(c.cfg.Credentials.QuorumTLS, c.cfg.Credentials.BrokerTLS)
+	if store != nil { // one file gives one store
 		store.Watch(ctx, nil)
 	}
 }
@@ -199,8 +200,8 @@ func (c *Cluster) releaseKafka(used *kgo.Client) {
 	}
 }
 
-// bootstrapServers returns Config.Brokers, or else the listeners of the live brokers that fit the credentials. If img is
-// nil, it reads the metadata.
+// bootstrapServers returns Config.Brokers, or else the listeners of the live brokers that fit the credentials. If img
+// is nil, it reads the metadata.
 func (c *Cluster) bootstrapServers(ctx context.Context, img *fsm.Image) (servers Result[[]string], err error) {
 	if c.findServers != nil {
 		servers.Value, err = c.findServers(ctx)
@@ -224,9 +225,11 @@ func (c *Cluster) bootstrapServers(ctx context.Context, img *fsm.Image) (servers
 	}
 	switch {
 	case !live:
-		err = exit.Failed("start a broker first", "the quorum at %s has no live brokers", strings.Join(c.cfg.Controllers, ", "))
+		err = exit.Failed("start a broker first", "the quorum at %s has no live brokers",
+			strings.Join(c.cfg.Controllers, ", "))
 	case len(servers.Value) == 0:
-		err = exit.Usage("pass --command-config with the security.protocol of a listener", "no live broker has a %s listener", cmp.Or(c.cfg.Credentials.Protocol, "PLAINTEXT"))
+		err = exit.Usage("pass --command-config with the security.protocol of a listener",
+			"no live broker has a %s listener", cmp.Or(c.cfg.Credentials.Protocol, "PLAINTEXT"))
 	}
 	return servers, err
 }
@@ -312,7 +315,9 @@ func (c *Cluster) FindQuorum(ctx context.Context) (controllers []string, cluster
 	case id == "":
 		return nil, "", quorum.QuorumStatus(ctx, cfg.Timeout/10).whyUnusable(what)
 	case id != clusterID:
-		return nil, "", exit.Refused("pass --controllers", "the quorum at %s belongs to cluster %s, and the brokers to cluster %s", strings.Join(cfg.Controllers, ", "), id, clusterID)
+		return nil, "", exit.Refused("pass --controllers",
+			"the quorum at %s belongs to cluster %s, and the brokers to cluster %s",
+			strings.Join(cfg.Controllers, ", "), id, clusterID)
 	}
 	return cfg.Controllers, clusterID, nil
 }
@@ -327,7 +332,8 @@ type namedQuorum struct {
 // askForQuorum returns the first good answer of a bootstrap server. It uses no advertised address, because doctor must
 // also work when one of those is wrong or hangs.
 func (cfg Config) askForQuorum(ctx context.Context) (named namedQuorum) {
-	cl, err := cfg.DialBrokers(cfg.Brokers, kgo.RequestTimeoutOverhead(3*HungAfter)) // a broker waits for silent quorum nodes
+	// A broker waits for silent quorum nodes.
+	cl, err := cfg.DialBrokers(cfg.Brokers, kgo.RequestTimeoutOverhead(3*HungAfter))
 	if err != nil {
 		return namedQuorum{err: err}
 	}
@@ -358,7 +364,8 @@ func quorumNamedBy(ctx context.Context, broker *kgo.Broker) (named namedQuorum) 
 	}
 	for _, node := range resp.Nodes {
 		if len(node.Listeners) > 0 {
-			named.addresses = append(named.addresses, net.JoinHostPort(node.Listeners[0].Host, strconv.Itoa(int(node.Listeners[0].Port))))
+			named.addresses = append(named.addresses,
+				net.JoinHostPort(node.Listeners[0].Host, strconv.Itoa(int(node.Listeners[0].Port))))
 		}
 	}
 	return namedQuorum{named.addresses, cluster.ClusterID, kerr.ErrorForCode(cmp.Or(resp.ErrorCode, cluster.ErrorCode))}

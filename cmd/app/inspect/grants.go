@@ -17,7 +17,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// Grants is the part of the metadata that controls access. From a full image it has secrets, so show only [Grants.Review].
+// Grants is the part of the metadata that controls access.
+// From a full image it has secrets, so show only [Grants.Review].
 type Grants struct {
 	Credentials []fsm.ScramCredential
 	Tokens      []*fsm.Token
@@ -93,8 +94,8 @@ type Origins struct {
 	completeFrom, next int64
 }
 
-// Of returns the origin of an element of [Grants]. That of a credential is unknown if later changes are missing, because
-// one of them may have replaced the password.
+// Of returns the origin of an element of [Grants]. That of a credential is unknown if later changes are missing,
+// because one of them may have replaced the password.
 func (o Origins) Of(grant any) Origin {
 	var found Origin
 	switch g := grant.(type) {
@@ -150,7 +151,8 @@ func (o Origins) with(history Events) Origins {
 		for _, c := range e.GetChanges() {
 			if c.GetBefore() == "" {
 				created[[2]string{c.GetKind(), c.GetSubject()}] = Origin{
-					TimeText(e.GetTimeMs()), e.GetCause().GetPrincipal(), e.GetCause().GetClientAddress(), e.GetNextMetadataOffset() - 1,
+					TimeText(e.GetTimeMs()), e.GetCause().GetPrincipal(),
+					e.GetCause().GetClientAddress(), e.GetNextMetadataOffset() - 1,
 				}
 			}
 		}
@@ -189,7 +191,8 @@ func (c *Cluster) Tokens(ctx context.Context, img *fsm.Image) (list []*fsm.Token
 			list = append(list, tokenOf(d))
 		}
 		err = kerr.ErrorForCode(resp.ErrorCode)
-		if anonymous = errors.Is(err, kerr.DelegationTokenRequestNotAllowed) && c.quorumErr == nil; anonymous || errors.Is(err, kerr.DelegationTokenAuthDisabled) {
+		anonymous = errors.Is(err, kerr.DelegationTokenRequestNotAllowed) && c.quorumErr == nil
+		if anonymous || errors.Is(err, kerr.DelegationTokenAuthDisabled) {
 			return nil
 		}
 		return err
@@ -197,7 +200,8 @@ func (c *Cluster) Tokens(ctx context.Context, img *fsm.Image) (list []*fsm.Token
 	if !anonymous {
 		return list, err
 	}
-	resp, err := c.quorum.ListDelegationTokens(ctx, &controllerv1.ListDelegationTokensRequest{}) // brokers answer only after a login
+	// brokers answer only after a login
+	resp, err := c.quorum.ListDelegationTokens(ctx, &controllerv1.ListDelegationTokensRequest{})
 	if err != nil && client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_AUTH_DISABLED {
 		return nil, advice.QuorumError("list delegation tokens", err)
 	}
@@ -212,7 +216,8 @@ func (c *Cluster) Tokens(ctx context.Context, img *fsm.Image) (list []*fsm.Token
 
 func tokenOf(d kmsg.DescribeDelegationTokenResponseTokenDetail) *fsm.Token {
 	t := &fsm.Token{
-		ID: d.TokenID, Owner: d.PrincipalType + ":" + d.PrincipalName, Requester: d.TokenRequesterPrincipalType + ":" + d.TokenRequesterPrincipalName,
+		ID: d.TokenID, Owner: d.PrincipalType + ":" + d.PrincipalName,
+		Requester:   d.TokenRequesterPrincipalType + ":" + d.TokenRequesterPrincipalName,
 		IssueTimeMs: d.IssueTimestamp, ExpiryTimeMs: d.ExpiryTimestamp, MaxTimeMs: d.MaxTimestamp,
 	}
 	for _, r := range d.Renewers {

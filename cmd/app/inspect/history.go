@@ -38,9 +38,11 @@ func ChangesOf(e *quorumv1.HistoryEvent) (list []Change) {
 	for _, c := range e.GetChanges() {
 		list = append(list, Change{
 			Time: TimeText(e.GetTimeMs()), MetadataOffset: e.GetMetadataOffset(),
-			ControllerEpoch: e.GetControllerEpoch(), Kind: c.GetKind(), Subject: c.GetSubject(), Change: c.GetText(), Before: c.GetBefore(), After: c.GetAfter(),
+			ControllerEpoch: e.GetControllerEpoch(), Kind: c.GetKind(), Subject: c.GetSubject(),
+			Change: c.GetText(), Before: c.GetBefore(), After: c.GetAfter(),
 			ReasonCode: e.GetReason().GetCode(), Reason: e.GetReason().GetText(),
-			Principal: e.GetCause().GetPrincipal(), ClientAddress: e.GetCause().GetClientAddress(), Request: e.GetCause().GetRequestKind(),
+			Principal:     e.GetCause().GetPrincipal(),
+			ClientAddress: e.GetCause().GetClientAddress(), Request: e.GetCause().GetRequestKind(),
 		})
 	}
 	return list
@@ -72,14 +74,16 @@ func (c *Cluster) History(ctx context.Context, req *quorumv1.HistoryRequest) (r 
 		return r, err
 	}
 	for _, g := range t.Gaps {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("node %d has no events from metadata offset %d to %d: %s", t.end.GetNodeId(), g.GetFrom(), g.GetNext()-1, g.GetReason()))
+		r.Warnings = append(r.Warnings, fmt.Sprintf("node %d has no events from metadata offset %d to %d: %s",
+			t.end.GetNodeId(), g.GetFrom(), g.GetNext()-1, g.GetReason()))
 	}
 	h := History{Changes: []Change{}, Events: t.List, Topic: req.GetTopic()}
 	for _, e := range t.List {
 		h.Changes = append(h.Changes, ChangesOf(e)...)
 	}
 	if t.beginsLate(req) {
-		h.Notes = append(h.Notes, fmt.Sprintf("the history of node %d starts at metadata offset %d", t.end.GetNodeId(), t.end.GetFirstMetadataOffset()))
+		h.Notes = append(h.Notes, fmt.Sprintf("the history of node %d starts at metadata offset %d",
+			t.end.GetNodeId(), t.end.GetFirstMetadataOffset()))
 	}
 	if n := t.end.GetLeftOut(); n > 0 {
 		h.Notes = append(h.Notes, fmt.Sprintf("%d older events are not shown; raise --newest or use --until", n))
@@ -154,14 +158,18 @@ func (c *Cluster) Events(ctx context.Context, req *quorumv1.HistoryRequest) (Eve
 // explainEmpty returns a note for a result without events. It returns an error if the subject or offset never existed.
 func explainEmpty(req *quorumv1.HistoryRequest, t Events) (string, error) {
 	end := t.end
-	if from := req.GetFrom(); IsOffset(from) && from.GetMetadataOffset() >= end.GetNextMetadataOffset() && len(t.List) == 0 {
+	from := req.GetFrom()
+	if IsOffset(from) && from.GetMetadataOffset() >= end.GetNextMetadataOffset() && len(t.List) == 0 {
 		return "", exit.Failed(fmt.Sprintf("pass --since %d or less", end.GetNextMetadataOffset()-1),
-			"metadata offset %d does not exist yet: the newest is %d (%s)", from.GetMetadataOffset(), end.GetNextMetadataOffset()-1, TimeText(end.GetNextTimeMs()))
+			"metadata offset %d does not exist yet: the newest is %d (%s)",
+			from.GetMetadataOffset(), end.GetNextMetadataOffset()-1, TimeText(end.GetNextTimeMs()))
 	}
-	searched := fmt.Sprintf("between metadata offsets %d and %d (%s to %s)", end.GetFromMetadataOffset(), end.GetNextMetadataOffset()-1,
+	searched := fmt.Sprintf("between metadata offsets %d and %d (%s to %s)",
+		end.GetFromMetadataOffset(), end.GetNextMetadataOffset()-1,
 		TimeText(end.GetFromTimeMs()), TimeText(end.GetNextTimeMs()))
 	if end.GetFromMetadataOffset() >= end.GetNextMetadataOffset() {
-		searched = fmt.Sprintf("in that range; the newest metadata offset is %d (%s)", end.GetNextMetadataOffset()-1, TimeText(end.GetNextTimeMs()))
+		searched = fmt.Sprintf("in that range; the newest metadata offset is %d (%s)",
+			end.GetNextMetadataOffset()-1, TimeText(end.GetNextTimeMs()))
 	}
 	switch {
 	case !end.GetKnown() && len(t.List) == 0:

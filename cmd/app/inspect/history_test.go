@@ -11,7 +11,10 @@ import (
 // An empty result names the range that was searched. It is an error if the subject never existed.
 func TestEmptyHistoryIsExplained(t *testing.T) {
 	partition, broker := int32(3), int32(9)
-	end := &quorumv1.HistoryEnd{NodeId: 101, FirstMetadataOffset: 1, FromMetadataOffset: 5, NextMetadataOffset: 90, FromTimeMs: 1000, NextTimeMs: 61_000}
+	end := &quorumv1.HistoryEnd{
+		NodeId: 101, FirstMetadataOffset: 1, FromMetadataOffset: 5,
+		NextMetadataOffset: 90, FromTimeMs: 1000, NextTimeMs: 61_000,
+	}
 	known := &quorumv1.HistoryEnd{FromMetadataOffset: 5, NextMetadataOffset: 90, FromTimeMs: 1000, NextTimeMs: 61_000, Known: true}
 	nothing := &quorumv1.HistoryEnd{FromMetadataOffset: 90, NextMetadataOffset: 90, NextTimeMs: 61_000, Known: true}
 	from := func(offset int64) *quorumv1.AsOf {
@@ -37,7 +40,8 @@ func TestEmptyHistoryIsExplained(t *testing.T) {
 			t.Errorf("%v: %q, %v; want %q", c.req, note, err, c.note)
 		}
 		if err != nil {
-			if stop := (*exit.Error)(nil); !errors.As(err, &stop) || stop.Code != exit.CodeFailed || stop.Cause != c.fail || stop.Fix == "" {
+			stop := (*exit.Error)(nil)
+			if !errors.As(err, &stop) || stop.Code != exit.CodeFailed || stop.Cause != c.fail || stop.Fix == "" {
 				t.Errorf("%v: %+v, want %q", c.req, stop, c.fail)
 			}
 		}

@@ -88,11 +88,13 @@ func (c *Cluster) readImage(ctx context.Context, read func(target int64) (*fsm.I
 	case img == nil && unknown != nil:
 		return r, advice.QuorumError("read the metadata", unknown)
 	case img == nil:
-		return r, exit.Failed("check the nodes with `skiff quorum status`", "cannot read the metadata from the quorum at %s: %v", strings.Join(c.cfg.Controllers, ", "), err)
+		return r, exit.Failed("check the nodes with `skiff quorum status`",
+			"cannot read the metadata from the quorum at %s: %v", strings.Join(c.cfg.Controllers, ", "), err)
 	case unknown != nil:
 		r.Warnings = []string{fmt.Sprintf("no controller is active; the metadata (offset %d) may be stale", img.AppliedOffset())}
 	case img.NextOffset() < target:
-		r.Warnings = []string{fmt.Sprintf("showing the metadata at offset %d; the active controller is at offset %d", img.AppliedOffset(), target-1)}
+		r.Warnings = []string{fmt.Sprintf("showing the metadata at offset %d; the active controller is at offset %d",
+			img.AppliedOffset(), target-1)}
 	}
 	r.Value = img
 	return r, nil
@@ -143,10 +145,12 @@ func foldEntry(img *fsm.Image, e *controllerv1.EntryApplied) (*fsm.Image, error)
 	if err != nil {
 		return img, err
 	}
-	r := fsm.Follow(img, fsm.Entry{Envelope: envelope, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()})
+	r := fsm.Follow(img,
+		fsm.Entry{Envelope: envelope, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()})
 	switch {
 	case r.Mismatch != nil:
-		return img, fmt.Errorf("the entry at metadata offset %d is out of sequence: %w", e.GetFirstMetadataOffset(), r.Mismatch)
+		return img, fmt.Errorf("the entry at metadata offset %d is out of sequence: %w",
+			e.GetFirstMetadataOffset(), r.Mismatch)
 	case r.Err != nil:
 		return img, fmt.Errorf("cannot apply the entry at metadata offset %d: %w", e.GetFirstMetadataOffset(), r.Err)
 	}
@@ -161,7 +165,8 @@ func ParseMoment(text string, now time.Time) (*quorumv1.AsOf, error) {
 	if t, ok := human.ParseTime(text, now); ok {
 		return &quorumv1.AsOf{Moment: &quorumv1.AsOf_TimeMs{TimeMs: t.UnixMilli()}}, nil
 	}
-	return nil, exit.Usage("use a metadata offset (8123), a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)", "%q is not a metadata offset, a time or a duration", text)
+	return nil, exit.Usage("use a metadata offset (8123), a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)",
+		"%q is not a metadata offset, a time or a duration", text)
 }
 
 // IsOffset reports whether a moment is a metadata offset.
@@ -182,14 +187,18 @@ func TimeText(ms int64) string {
 // clock, which may be ahead of this machine's.
 const maxClockSkew = time.Minute
 
-func (c *Cluster) readAsOf(ctx context.Context, moment string, read func(*client.Client, context.Context, string, *quorumv1.AsOf) (*fsm.Image, error)) (r Result[*fsm.Image], _ error) {
+func (c *Cluster) readAsOf(
+	ctx context.Context, moment string,
+	read func(*client.Client, context.Context, string, *quorumv1.AsOf) (*fsm.Image, error),
+) (r Result[*fsm.Image], _ error) {
 	now := time.Now()
 	at, err := ParseMoment(moment, now)
 	if err != nil {
 		return r, err
 	}
 	if ms := at.GetTimeMs(); ms > now.Add(maxClockSkew).UnixMilli() {
-		return r, exit.Usage("omit --as-of to see the current state", "--as-of %s is in the future: the current time is %s", moment, TimeText(now.UnixMilli()))
+		return r, exit.Usage("omit --as-of to see the current state",
+			"--as-of %s is in the future: the current time is %s", moment, TimeText(now.UnixMilli()))
 	}
 	err = c.tryNodes(ctx, "metadata as of "+moment, func(address string) error {
 		r.Value, err = read(c.quorum, ctx, address, at)

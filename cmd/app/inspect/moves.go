@@ -73,7 +73,8 @@ func (c *Cluster) addReasons(ctx context.Context, img *fsm.Image, moves []Move) 
 	for _, m := range moves {
 		brokers[slices.Concat(m.Adding, m.Removing)[0]] = true
 	}
-	history, err := c.Events(ctx, UpTo(img, &quorumv1.HistoryRequest{BrokerIds: slices.Sorted(maps.Keys(brokers)), Newest: moveEvents}))
+	history, err := c.Events(ctx,
+		UpTo(img, &quorumv1.HistoryRequest{BrokerIds: slices.Sorted(maps.Keys(brokers)), Newest: moveEvents}))
 	reasons := map[string]string{}
 	for _, event := range history.List {
 		if event.GetChangesLeftOut() > 0 { // it may have started any move, so the older reasons may be wrong
@@ -91,12 +92,13 @@ func (c *Cluster) addReasons(ctx context.Context, img *fsm.Image, moves []Move) 
 	return err
 }
 
-// timeMoves is like MeasureMoves, but measures twice to estimate the time left. The configured limit would not tell that,
-// because copies share it and wait for their turn.
+// timeMoves is like MeasureMoves, but measures twice to estimate the time left. The configured limit would not tell
+// that, because copies share it and wait for their turn.
 func (c *Cluster) timeMoves(ctx context.Context, facts explain.Facts, moves []Move) (warnings []string) {
 	begun := time.Now()
 	warnings = c.MeasureMoves(ctx, facts, moves)
-	if len(warnings) > 0 || !slices.ContainsFunc(moves, func(m Move) bool { return m.bytesLeft() > 0 }) || !sleep.For(ctx, moveSample) {
+	if len(warnings) > 0 || !slices.ContainsFunc(moves, func(m Move) bool { return m.bytesLeft() > 0 }) ||
+		!sleep.For(ctx, moveSample) {
 		return warnings
 	}
 	before, elapsed := slices.Clone(moves), time.Since(begun)
@@ -110,8 +112,8 @@ func (c *Cluster) timeMoves(ctx context.Context, facts explain.Facts, moves []Mo
 	return warnings
 }
 
-// noteTurns compares two measurements, and says which copies run. A copy that has not grown waits for its turn if another
-// one from its leader or to its broker has.
+// noteTurns compares two measurements, and says which copies run. A copy that has not grown waits for its turn if
+// another one from its leader or to its broker has.
 func noteTurns(before, moves []Move) {
 	sends, receives := map[int32]bool{}, map[int32]bool{}
 	describe := func(m Move, id int32, text string) {
@@ -168,7 +170,8 @@ func MovesOf(facts explain.Facts) []Move {
 	return moves
 }
 
-// MeasureMoves asks the brokers for the sizes of moves from [MovesOf]. A size that it cannot read stays nil, with a warning.
+// MeasureMoves asks the brokers for the sizes of moves from [MovesOf].
+// A size that it cannot read stays nil, with a warning.
 func (c *Cluster) MeasureMoves(ctx context.Context, facts explain.Facts, moves []Move) (warnings []string) {
 	if len(moves) == 0 {
 		return nil

@@ -67,7 +67,8 @@ func checkSameQuorum(a, b NodeResponse) error {
 	switch x, y := a.Status, b.Status; {
 	case x.GetPlan().GetClusterId() != y.GetPlan().GetClusterId():
 		return &exit.Error{
-			Code: exit.CodeRefused, Fix: "pass only the addresses of one cluster with --controllers; `skiff doctor` checks all of them",
+			Code: exit.CodeRefused,
+			Fix:  "pass only the addresses of one cluster with --controllers; `skiff doctor` checks all of them",
 			Cause: fmt.Sprintf("the addresses lead to two clusters: %s belongs to cluster %s, and %s to cluster %s; nothing was changed",
 				a.Address, x.GetPlan().GetClusterId(), b.Address, y.GetPlan().GetClusterId()),
 		}

@@ -23,8 +23,8 @@ func CutPartition(text string) (topic string, partition int32, ok bool) {
 	return text[:at], int32(n), true
 }
 
-// PartitionOf decides what a name such as orders-0 means: the topic of exactly that name if it exists, otherwise partition 0 of the
-// topic orders if that exists.
+// PartitionOf decides what a name such as orders-0 means: the topic of exactly that name if it exists, otherwise
+// partition 0 of the topic orders if that exists.
 func PartitionOf(name string, exists func(topic string) bool) (topic string, partition *int32) {
 	topic, n, ok := CutPartition(name)
 	if !ok || exists(name) || !exists(topic) {

@@ -222,8 +222,10 @@ func (s *QuorumStatus) add(a NodeResponse) {
 	n := Node{
 		ID: st.GetNodeId(), Address: a.Address, State: st.GetRaftState(), Term: st.GetTerm(), LeaderID: st.GetLeaderId(),
 		LastLogIndex: st.GetLastLogIndex(), CommitIndex: st.GetCommitIndex(), AppliedIndex: st.GetAppliedIndex(),
-		SnapshotIndex: st.GetSnapshotIndex(), MetadataOffset: max(0, st.GetNextMetadataOffset()-1), Epoch: st.GetControllerEpoch(),
-		Digest: hex.EncodeToString(st.GetDigest()), Active: st.GetActive() && !s.isForeign(st), Ready: st.GetReady(), Trouble: st.GetNotReadyReason(),
+		SnapshotIndex:  st.GetSnapshotIndex(),
+		MetadataOffset: max(0, st.GetNextMetadataOffset()-1), Epoch: st.GetControllerEpoch(),
+		Digest: hex.EncodeToString(st.GetDigest()), Active: st.GetActive() && !s.isForeign(st),
+		Ready: st.GetReady(), Trouble: st.GetNotReadyReason(),
 		Unconfirmed: st.GetUnconfirmed(), DiskLow: st.GetDiskLow(), Build: st.GetBuild(),
 		Cluster: st.GetPlan().GetClusterId(), Directory: DirectoryText(st.GetDirectoryId()), Voters: votersOf(st.GetVoters()),
 		learners: votersOf(st.GetLearners()), Response: a,
@@ -295,7 +297,8 @@ func (s QuorumStatus) Unconfirmed() bool {
 func votersOf(list []*quorumv1.Voter) []Voter {
 	voters := make([]Voter, 0, len(list))
 	for _, v := range list {
-		voters = append(voters, Voter{ID: v.GetNodeId(), Directory: DirectoryText(v.GetDirectoryId()), Address: v.GetAddress()})
+		voters = append(voters,
+			Voter{ID: v.GetNodeId(), Directory: DirectoryText(v.GetDirectoryId()), Address: v.GetAddress()})
 	}
 	return voters
 }

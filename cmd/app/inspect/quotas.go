@@ -44,7 +44,8 @@ func (c *Cluster) Quotas(ctx context.Context, img *fsm.Image) ([]Quota, error) {
 			return err
 		}
 		if resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
-			return exit.Failed("grant it with `skiff acl add --allow-principal PRINCIPAL --operation describe-configs --cluster`", "listing the quotas needs DescribeConfigs on the cluster")
+			return exit.Failed("grant it with `skiff acl add --allow-principal PRINCIPAL --operation describe-configs --cluster`",
+				"listing the quotas needs DescribeConfigs on the cluster")
 		}
 		for _, e := range resp.Entries {
 			var parts []*metadatav1.QuotaEntity

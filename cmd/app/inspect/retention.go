@@ -20,7 +20,8 @@ import (
 // ChangesCleanup reports whether a record changes a config that decides which records a broker keeps.
 func ChangesCleanup(r *metadatav1.Record) bool {
 	return slices.ContainsFunc([]string{
-		topicconfig.RetentionMs, topicconfig.RetentionBytes, topicconfig.CleanupPolicy, topicconfig.MinCompactionLagMs, topicconfig.DeleteRetentionMs,
+		topicconfig.RetentionMs, topicconfig.RetentionBytes, topicconfig.CleanupPolicy,
+		topicconfig.MinCompactionLagMs, topicconfig.DeleteRetentionMs,
 	}, func(key string) bool { return strings.HasSuffix(r.GetConfig().GetKey(), key) }) // a broker's key adds a prefix
 }
 
@@ -34,7 +35,8 @@ func (c *Cluster) Deletions(ctx context.Context, change []*metadatav1.Record) (r
 	f := &forecast{after: read.Value, statics: map[int32]topicconfig.Static{}, counts: map[PartitionID]recordCount{}}
 	if len(change) > 0 {
 		f.before = read.Value
-		if f.after, err = fsm.Advance(f.before, []*metadatav1.Batch{{Records: change}}, f.before.ControllerEpoch()); err != nil {
+		f.after, err = fsm.Advance(f.before, []*metadatav1.Batch{{Records: change}}, f.before.ControllerEpoch())
+		if err != nil {
 			return r, fmt.Errorf("apply the change to a copy of the metadata: %w", err)
 		}
 	}
@@ -92,7 +94,8 @@ func (f *forecast) readStatics(ctx context.Context, a *Admin) {
 		f.statics[broker] = topicconfig.Static{}
 		for _, r := range resp.Resources {
 			if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-				a.Warnings = append(a.Warnings, fmt.Sprintf("cannot read the configs of broker %d; assuming the default retention: %v", broker, err))
+				a.Warnings = append(a.Warnings,
+					fmt.Sprintf("cannot read the configs of broker %d; assuming the default retention: %v", broker, err))
 			}
 			for _, c := range r.Configs {
 				for _, s := range c.ConfigSynonyms {
@@ -128,7 +131,8 @@ func (f *forecast) cutOf(topic string, static topicconfig.Static) *cut {
 	c := &cut{age: -1, bytes: -1, compacts: now.Compact && !fsm.IsInternalTopic(topic)}
 	if f.before != nil { // the controller's dry run names the topics that become compacted
 		was = topicconfig.Of(f.before, static, topic)
-		c.compacts = now.Compact && (stricter(was.CompactionLagMin, now.CompactionLagMin) || stricter(was.DeleteRetention, now.DeleteRetention))
+		c.compacts = now.Compact &&
+			(stricter(was.CompactionLagMin, now.CompactionLagMin) || stricter(was.DeleteRetention, now.DeleteRetention))
 	}
 	if now.Delete && (!was.Delete || stricter(was.Retention, now.Retention)) {
 		c.age = now.Retention
@@ -153,7 +157,8 @@ func (f *forecast) count(ctx context.Context, a *Admin) {
 			if byAge[c.age] == nil {
 				byAge[c.age] = map[int32][]PartitionID{}
 			}
-			held[broker], byAge[c.age][broker] = append(held[broker], c.partitions...), append(byAge[c.age][broker], c.partitions...)
+			held[broker], byAge[c.age][broker] = append(held[broker],
+				c.partitions...), append(byAge[c.age][broker], c.partitions...)
 		}
 	}
 	starts := a.replicaOffsets(ctx, held, OffsetStart, debugReplica)
@@ -210,13 +215,16 @@ func (f *forecast) describe(topic string) (lines []string) {
 	}
 	rule := strings.Join(slices.Sorted(maps.Keys(rules)), " or ")
 	if beyond > 0 {
-		lines = append(lines, fmt.Sprintf("topic %s: %s deletes about %s of %s", topic, rule, human.Number(beyond), human.Count(all, "record")))
+		lines = append(lines, fmt.Sprintf("topic %s: %s deletes about %s of %s",
+			topic, rule, human.Number(beyond), human.Count(all, "record")))
 	}
 	if unknown > 0 {
-		lines = append(lines, fmt.Sprintf("topic %s: retention may delete records in %s that could not be counted", topic, human.Count(unknown, "partition")))
+		lines = append(lines, fmt.Sprintf("topic %s: retention may delete records in %s that could not be counted",
+			topic, human.Count(unknown, "partition")))
 	}
 	if compacts {
-		lines = append(lines, fmt.Sprintf("topic %s: compaction removes older values and tombstones that it has kept so far", topic))
+		lines = append(lines,
+			fmt.Sprintf("topic %s: compaction removes older values and tombstones that it has kept so far", topic))
 	}
 	return lines
 }

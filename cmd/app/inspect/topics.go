@@ -212,7 +212,8 @@ func (c *Cluster) Topics(ctx context.Context) (r Result[[]ListedTopic], err erro
 	return r, err
 }
 
-// addAdding fills in the adding replicas, which Metadata does not show. If they cannot be read, they count as out of sync.
+// addAdding fills in the adding replicas, which Metadata does not show.
+// If they cannot be read, they count as out of sync.
 func (a *Admin) addAdding(ctx context.Context, topics []Topic) {
 	if !slices.ContainsFunc(topics, func(t Topic) bool { return t.Listed().UnderReplicated > 0 }) {
 		return

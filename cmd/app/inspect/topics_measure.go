@@ -16,8 +16,9 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// MeasureTopics adds offsets, sizes and the lag of each replica to topics that [TopicOf] has taken from img. It asks only
-// for their partitions, and only brokers that are not fenced. A value that it cannot read stays nil, with a warning.
+// MeasureTopics adds offsets, sizes and the lag of each replica to topics that [TopicOf] has taken from img. It asks
+// only for their partitions, and only brokers that are not fenced.
+// A value that it cannot read stays nil, with a warning.
 func (c *Cluster) MeasureTopics(ctx context.Context, img *fsm.Image, topics []Topic) (warnings []string, _ error) {
 	return c.WithAdminAt(ctx, img, func(ctx context.Context, admin *Admin) error {
 		admin.measure(ctx, topics)

@@ -24,7 +24,8 @@ func appendRecords(t *testing.T, cl *kgo.Client, topic string, n int) {
 }
 
 func leaderAckClient(c *brokerdtest.Cluster) *kgo.Client {
-	return c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
+	return c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
 }
 
 // logsText returns the offsets of the first partition, and the lag and the number of kilobytes of each replica.
@@ -59,7 +60,8 @@ func TestMeasureShowsLagAndSurvivesASilentBroker(t *testing.T) {
 			if got := logsText(topics[0]); err != nil || got != want || time.Since(start) > within {
 				t.Errorf("got %q after %s (%v), want %q", got, time.Since(start), err, want)
 			}
-			if warning == "" && warnings != nil || warning != "" && (len(warnings) != 1 || !strings.Contains(warnings[0], warning)) {
+			if warning == "" && warnings != nil ||
+				warning != "" && (len(warnings) != 1 || !strings.Contains(warnings[0], warning)) {
 				t.Errorf("got the warnings %q, want %q", warnings, warning)
 			}
 		}

@@ -118,9 +118,9 @@ func (c *Cluster) recentBrokers(ctx context.Context) ([]*fsm.Broker, error) {
 	return next.list, nil
 }
 
-// CheckMayDescribeAll logs in to a broker on a new connection, and checks that the user has Describe on the cluster and on
-// every topic, group and transactional id. It returns [ErrWrongPassword] or [ErrMayNotDescribe] if the broker says no. A
-// listener without SASL refuses the login with another error.
+// CheckMayDescribeAll logs in to a broker on a new connection, and checks that the user has Describe on the cluster and
+// on every topic, group and transactional id. It returns [ErrWrongPassword] or [ErrMayNotDescribe] if the broker says
+// no. A listener without SASL refuses the login with another error.
 func (c *Cluster) CheckMayDescribeAll(ctx context.Context) error {
 	servers, err := c.bootstrapServers(ctx, nil)
 	if err != nil {
@@ -143,7 +143,8 @@ func (c *Cluster) CheckMayDescribeAll(ctx context.Context) error {
 	return fmt.Errorf("log in at %s: %w", strings.Join(servers.Value, ", "), err)
 }
 
-// checkMayDescribeAll leaves each decision to the broker, which alone has the super users and the authorizer's settings.
+// checkMayDescribeAll leaves each decision to the broker, which alone has the super users and the authorizer's
+// settings.
 //
 // All names that match the same ACLs get the same decision. So it is enough to try each literal name in an ACL, one new
 // name below each prefix, and one new name that only wildcards match.
@@ -178,7 +179,8 @@ func checkMayDescribeAll(ctx context.Context, broker *kgo.Broker) error {
 			}
 			for _, name := range chunk {
 				if code, answered := codes[name]; !answered || code == kind.denied.Code {
-					return fmt.Errorf("%w; this user may not describe the %s %.100q", ErrMayNotDescribe, kind.noun, strings.Replace(name, unused, "*", 1))
+					return fmt.Errorf("%w; this user may not describe the %s %.100q",
+						ErrMayNotDescribe, kind.noun, strings.Replace(name, unused, "*", 1))
 				}
 			}
 		}

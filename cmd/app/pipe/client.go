@@ -22,7 +22,8 @@ const (
 // clientOptions returns the options that producers and consumers share, followed by more.
 func clientOptions(more ...kgo.Opt) []kgo.Opt {
 	return append([]kgo.Opt{
-		kgo.ClientID("skiff"), kgo.DisableClientMetrics(), kgo.BrokerMaxWriteBytes(frameBytesMax), kgo.BrokerMaxReadBytes(frameBytesMax),
+		kgo.ClientID("skiff"), kgo.DisableClientMetrics(),
+		kgo.BrokerMaxWriteBytes(frameBytesMax), kgo.BrokerMaxReadBytes(frameBytesMax),
 		kgo.MetadataMinAge(leaderPause), kgo.RetryBackoffFn(func(failures int) time.Duration { return time.Duration(min(failures, 10)) * leaderPause }),
 	}, more...)
 }

@@ -162,7 +162,8 @@ func (c *consumer) committed(ctx context.Context) (map[int32]kadm.OffsetResponse
 func (c *consumer) checkCommitted(extents []records.Span, committed map[int32]kadm.OffsetResponse) error {
 	for _, e := range extents {
 		if at := committed[e.Partition].At; at > e.To {
-			return exit.Failed("choose where it continues with `skiff group reset`", "group %s has committed offset %d, but %s ends at %d",
+			return exit.Failed("choose where it continues with `skiff group reset`",
+				"group %s has committed offset %d, but %s ends at %d",
 				c.Group, at, c.topic.PartitionName(e.Partition), e.To)
 		}
 	}
@@ -174,13 +175,16 @@ func (c *consumer) clientOptions() []kgo.Opt {
 	if c.Isolation == records.ReadCommitted {
 		isolation = kgo.ReadCommitted()
 	}
-	options := clientOptions(kgo.FetchIsolationLevel(isolation), kgo.KeepControlRecords(), kgo.FetchMaxWait(idleAfter), kgo.FetchMaxBytes(fetchBytesMax),
+	options := clientOptions(kgo.FetchIsolationLevel(isolation), kgo.KeepControlRecords(),
+		kgo.FetchMaxWait(idleAfter), kgo.FetchMaxBytes(fetchBytesMax),
 		kgo.MaxDecompressBatchBytes(frameBytesMax), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if c.Group == "" {
 		return append(options, c.cursors.assignAll())
 	}
-	return append(options, kgo.ConsumerGroup(c.Group), kgo.ConsumeTopics(c.topic.Name), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
-		kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.CooperativeStickyBalancer()), // the other members may be any client
+	return append(options, kgo.ConsumerGroup(c.Group), kgo.ConsumeTopics(c.topic.Name),
+		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
+		// The other members may be any client.
+		kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.CooperativeStickyBalancer()),
 		kgo.AdjustFetchOffsetsFn(c.cursors.resume), kgo.OnPartitionsAssigned(c.cursors.assigned),
 		kgo.OnPartitionsRevoked(c.cursors.revoked), kgo.OnPartitionsLost(c.cursors.revoked))
 }
@@ -249,7 +253,8 @@ func (c *consumer) write(ctx context.Context, p kgo.FetchTopicPartition, reached
 // warnDeleted reports the offsets of a span that lie before the start of the partition. franz-go skips them silently.
 func (c *consumer) warnDeleted(s records.Span, start int64) {
 	if end := min(start, s.To); end > s.From {
-		c.Warn(fmt.Sprintf("offsets %d to %d of %s were deleted before they were read", s.From, end-1, c.topic.PartitionName(s.Partition)))
+		c.Warn(fmt.Sprintf("offsets %d to %d of %s were deleted before they were read",
+			s.From, end-1, c.topic.PartitionName(s.Partition)))
 	}
 }
 
@@ -315,12 +320,15 @@ func (c *consumer) checkQuiet(ctx context.Context) error {
 
 func (c *consumer) stalled() error {
 	if waiting := c.cursors.unfinished(); len(waiting) > 0 {
-		return records.Failure(c.topic.PartitionName(waiting[0].Partition), fmt.Errorf("no record has arrived for %v", c.Patience))
+		return records.Failure(c.topic.PartitionName(waiting[0].Partition),
+			fmt.Errorf("no record has arrived for %v", c.Patience))
 	}
-	return exit.Failed("`skiff group describe GROUP` shows its state; --timeout sets the wait", "group %s has not assigned partitions within %v", c.Group, c.Patience)
+	return exit.Failed("`skiff group describe GROUP` shows its state; --timeout sets the wait",
+		"group %s has not assigned partitions within %v", c.Group, c.Patience)
 }
 
-// commit commits the offsets for the group, if there is one. It continues after ctx has ended, because the records are already written.
+// commit commits the offsets for the group, if there is one.
+// It continues after ctx has ended, because the records are already written.
 func (c *consumer) commit(ctx context.Context, reached map[int32]int64) error {
 	if c.Group == "" || len(reached) == 0 {
 		return nil
@@ -340,7 +348,8 @@ func (c *consumer) commit(ctx context.Context, reached map[int32]int64) error {
 }
 
 func isRebalance(err error) bool {
-	return errors.Is(err, kerr.RebalanceInProgress) || errors.Is(err, kerr.IllegalGeneration) || errors.Is(err, kerr.UnknownMemberID)
+	return errors.Is(err, kerr.RebalanceInProgress) ||
+		errors.Is(err, kerr.IllegalGeneration) || errors.Is(err, kerr.UnknownMemberID)
 }
 
 // canRejoin reports whether a member can join its group again after an error.

@@ -73,8 +73,8 @@ func (in Input) Open(r io.Reader) (Source, error) {
 // endDelay is ample for a signal to reach Produce.
 const endDelay = 50 * time.Millisecond
 
-// lateEnd delays the end of a stream. Ctrl-C also kills the program that writes a pipe, perhaps in the middle of a record.
-// If that end arrived before the signal, Produce would write the partial record, and report success.
+// lateEnd delays the end of a stream. Ctrl-C also kills the program that writes a pipe, perhaps in the middle of a
+// record. If that end arrived before the signal, Produce would write the partial record, and report success.
 type lateEnd struct{ io.Reader }
 
 func (r lateEnd) Read(p []byte) (int, error) {

@@ -28,7 +28,8 @@ type Output struct {
 	Append func([]byte, *kgo.Record) []byte
 	// Terminal escapes control characters, except for newlines and tabs. A record could otherwise control the terminal.
 	Terminal bool
-	// Registry may be nil. With it, the format JSON gets the decoded key and value too, and other formats get them instead.
+	// Registry may be nil.
+	// With it, the format JSON gets the decoded key and value too, and other formats get them instead.
 	Registry *schema.Registry
 }
 
@@ -106,7 +107,8 @@ func decodedOr(decoded *schema.Decoded, data []byte) []byte {
 
 func recordOf(r *kgo.Record) records.Record {
 	out := records.Record{
-		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, TimestampMs: r.Timestamp.UnixMilli(), Key: r.Key, Value: r.Value,
+		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset,
+		TimestampMs: r.Timestamp.UnixMilli(), Key: r.Key, Value: r.Value,
 		Headers: make([]records.Header, len(r.Headers)),
 	}
 	for i, h := range r.Headers {

@@ -27,7 +27,8 @@ const (
 	batchBytesUnknown = 16 << 10
 	// batchBytesMin is the lowest limit that franz-go accepts.
 	batchBytesMin = 512
-	// batchFramingBytes covers the header of a batch and the lengths of one record, and headerFramingBytes those of a header.
+	// batchFramingBytes covers the header of a batch and the lengths of one record, and headerFramingBytes those of a
+	// header.
 	batchFramingBytes, headerFramingBytes = 128, 10
 	// unacknowledgedBytesMax limits the memory for records on their way.
 	unacknowledgedBytesMax = 32 << 20
@@ -43,7 +44,8 @@ const (
 
 // Codecs are the compression types by their names in Kafka.
 var Codecs = map[string]kgo.CompressionCodec{
-	"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+	"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(),
+	"snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 }
 
 // ProduceOptions configures Produce.
@@ -119,8 +121,10 @@ func (p *producer) batchLimit(ctx context.Context) int {
 
 // dial does not set RecordDeliveryTimeout, which counts from a record's timestamp and so fails every copied record.
 func (p *producer) dial(batchBytes int, more kgo.Opt) (*kgo.Client, error) {
-	options := clientOptions(more, kgo.DefaultProduceTopic(p.topic.Name), kgo.DefaultProduceTopicAlways(), kgo.StopProducerOnDataLossDetected(),
-		kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerBatchMaxBytes(int32(batchBytes)), kgo.ProducerBatchCompression(p.Compression))
+	options := clientOptions(more, kgo.DefaultProduceTopic(p.topic.Name),
+		kgo.DefaultProduceTopicAlways(), kgo.StopProducerOnDataLossDetected(),
+		kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerBatchMaxBytes(int32(batchBytes)),
+		kgo.ProducerBatchCompression(p.Compression))
 	if p.Partition != ByKey {
 		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	}
@@ -141,7 +145,8 @@ func (p *producer) feed(ctx context.Context, source Source) {
 			_, err = p.topic.Select([]int32{r.Partition})
 		}
 		if err != nil {
-			p.end(exit.Failed("correct the input; `skiff topic produce --help` describes the formats", "record %d of the input: %v", number, err))
+			p.end(exit.Failed("correct the input; `skiff topic produce --help` describes the formats",
+				"record %d of the input: %v", number, err))
 			return
 		}
 		if !p.send(ctx, r, number) {

@@ -53,7 +53,8 @@ type Profile struct {
 // Check returns an error if the profile cannot be stored under the name.
 func (p Profile) Check(name string) error {
 	if !validName.MatchString(name) {
-		return fmt.Errorf("invalid profile name %q: want up to 40 letters, digits, '.', '_' or '-', and a letter or digit first", name)
+		return fmt.Errorf(
+			"invalid profile name %q: want up to 40 letters, digits, '.', '_' or '-', and a letter or digit first", name)
 	}
 	addresses := slices.Concat(p.Controllers, p.BootstrapServers)
 	if len(addresses) == 0 {
@@ -61,7 +62,8 @@ func (p Profile) Check(name string) error {
 	}
 	for _, address := range addresses {
 		host, port, err := net.SplitHostPort(address)
-		if n, _ := strconv.ParseUint(port, 10, 32); err != nil || n == 0 || n > 65535 || host == "" || strings.ContainsAny(host, "@/ ") {
+		n, _ := strconv.ParseUint(port, 10, 32)
+		if err != nil || n == 0 || n > 65535 || host == "" || strings.ContainsAny(host, "@/ ") {
 			return fmt.Errorf("profile %s has the address %q, want host:port", name, address)
 		}
 	}
@@ -115,11 +117,13 @@ func Read(path string) (*File, error) {
 	}
 	// Another user could change an address, and so receive the password of the client file.
 	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o022 != 0 {
-		return nil, exit.Usage("check its addresses, then run: chmod 600 "+path, "other users can change the profiles in %s (mode %04o)", path, info.Mode().Perm())
+		return nil, exit.Usage("check its addresses, then run: chmod 600 "+path,
+			"other users can change the profiles in %s (mode %04o)", path, info.Mode().Perm())
 	}
 	f, err := parse(data)
 	if err != nil {
-		return nil, exit.Usage("correct the file, or delete it and run `skiff profile create` again", "the profiles in %s are invalid: %s", path, strings.Join(strings.Fields(err.Error()), " "))
+		return nil, exit.Usage("correct the file, or delete it and run `skiff profile create` again",
+			"the profiles in %s are invalid: %s", path, strings.Join(strings.Fields(err.Error()), " "))
 	}
 	return f, nil
 }
@@ -149,7 +153,8 @@ func parse(data []byte) (*File, error) {
 	return f, nil
 }
 
-// Update applies change to the file and replaces it atomically. It writes nothing if the file is invalid or change fails.
+// Update applies change to the file and replaces it atomically.
+// It writes nothing if the file is invalid or change fails.
 func Update(ctx context.Context, path string, change func(*File) error) error {
 	if path == "" {
 		return exit.Usage("set HOME or "+FileVariable, "there is no directory for the profiles")

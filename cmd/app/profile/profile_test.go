@@ -42,7 +42,8 @@ func TestDamagedFileGetsOneErrorAndIsNeverOverwritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := Update(t.Context(), path, add("new"))
-		if exit.CodeOf(err) != exit.CodeUsage || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), path) || strings.Contains(err.Error(), "\n") {
+		if exit.CodeOf(err) != exit.CodeUsage || !strings.Contains(err.Error(), want) ||
+			!strings.Contains(err.Error(), path) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("got %v, want one line with the path and %q", err, want)
 		}
 		if data, err := os.ReadFile(path); err != nil || string(data) != text {

@@ -61,7 +61,8 @@ func (v Voters) Add(ctx context.Context, req *kmsg.AddRaftVoterRequest) error {
 	}
 	return v.change(ctx, req.ClusterID, timeout, &quorumv1.ChangeQuorumRequest{
 		Change: quorumv1.QuorumChange_QUORUM_CHANGE_ADD, NodeId: req.VoterID, DirectoryId: req.VoterDirectoryID[:],
-		Address: net.JoinHostPort(listener.Host, strconv.Itoa(int(listener.Port))), Cause: v.Cause, ForwardedBy: v.ForwardedBy,
+		Address: net.JoinHostPort(listener.Host,
+			strconv.Itoa(int(listener.Port))), Cause: v.Cause, ForwardedBy: v.ForwardedBy,
 	})
 }
 
@@ -78,7 +79,8 @@ func (v Voters) Remove(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) er
 // nothing to do.
 func (v Voters) change(ctx context.Context, clusterID *string, timeout time.Duration, req *quorumv1.ChangeQuorumRequest) error {
 	if clusterID != nil && *clusterID != v.ClusterID {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID, "the request is for cluster %.64q, but this is cluster %q", *clusterID, v.ClusterID)
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID,
+			"the request is for cluster %.64q, but this is cluster %q", *clusterID, v.ClusterID)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

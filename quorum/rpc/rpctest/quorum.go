@@ -226,13 +226,15 @@ type Node struct {
 }
 
 func (q *Quorum) newNode(ctx context.Context, i int, img *fsm.Image) *Node {
-	n := &Node{ID: int32(101 + i), Addr: fmt.Sprintf("c%d:9093", i+1), q: q, Feed: feed.New(q.opts.Feed), Observers: rpc.NewObservers()}
+	n := &Node{ID: int32(101 + i), Addr: fmt.Sprintf("c%d:9093",
+		i+1), q: q, Feed: feed.New(q.opts.Feed), Observers: rpc.NewObservers()}
 	n.image.Store(img)
 	n.Feed.Reset(img)
 	rnd := rand.New(rand.NewPCG(uint64(i), 7))
 	n.Loop = active.New(active.Config{
 		NodeID: n.ID, DirectoryID: fsm.UUID{byte(i), 1}, IncarnationID: fsm.UUID{byte(i), 2},
-		Depth: q.opts.Depth, Dial: q.opts.Probe, Log: nodeLog{n}, Image: n.Image, SessionTimeout: q.opts.SessionTimeout, Logger: q.opts.Logger.Named(n.Addr),
+		Depth: q.opts.Depth, Dial: q.opts.Probe, Log: nodeLog{n}, Image: n.Image,
+		SessionTimeout: q.opts.SessionTimeout, Logger: q.opts.Logger.Named(n.Addr),
 		Env: func() *controller.Env {
 			return &controller.Env{Now: q.opts.Now(), Rand: rnd, Limits: controller.DefaultLimits(), Defaults: *q.opts.Defaults}
 		},
@@ -249,7 +251,11 @@ func (q *Quorum) newNode(ctx context.Context, i int, img *fsm.Image) *Node {
 // Start starts the node's server. It also restarts a killed node.
 func (n *Node) Start() {
 	server := grpc.NewServer(rpc.ServerOptions(n.Image, loglimit.NewPanics(nil), rpc.Authorizer{})...)
-	rpc.RegisterServices(server, rpc.Deps{Loop: n.Loop, Feed: n.Feed, Image: n.Image, Node: view{n}, Observers: n.Observers, TokenSecret: n.q.opts.Defaults.Tokens.SecretKey, Logger: n.q.opts.Logger.Named(n.Addr)})
+	rpc.RegisterServices(server,
+		rpc.Deps{
+			Loop: n.Loop, Feed: n.Feed, Image: n.Image, Node: view{n}, Observers: n.Observers,
+			TokenSecret: n.q.opts.Defaults.Tokens.SecretKey, Logger: n.q.opts.Logger.Named(n.Addr),
+		})
 	quorumv1.RegisterQuorumServiceServer(server, statusService{n: n})
 	l := newListener(n.Addr)
 	n.mu.Lock()
@@ -393,7 +399,9 @@ func (s statusService) Status(context.Context, *quorumv1.StatusRequest) (*quorum
 	}
 	return &quorumv1.StatusResponse{
 		Voters: voters,
-		NodeId: s.n.ID, LeaderId: leaderID, Active: s.n.Loop.Active(), ActiveController: v.ActiveController(), Frozen: v.Fault(),
-		NextMetadataOffset: img.NextOffset(), ControllerEpoch: img.ControllerEpoch(), LeaderContactAgeMs: v.LeaderContactAge().Milliseconds(),
+		NodeId: s.n.ID, LeaderId: leaderID, Active: s.n.Loop.Active(),
+		ActiveController: v.ActiveController(), Frozen: v.Fault(),
+		NextMetadataOffset: img.NextOffset(), ControllerEpoch: img.ControllerEpoch(),
+		LeaderContactAgeMs: v.LeaderContactAge().Milliseconds(),
 	}, nil
 }

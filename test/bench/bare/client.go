@@ -1,9 +1,9 @@
 // Package bare moves the bytes of a replicated log and does nothing else, so its cost is a limit for any broker.
 //
-// A leader reads a batch from its socket, writes it to the partition's file, and sends it to two followers. They write it
-// too, and the client gets its acknowledgement after theirs. Consumers are served with sendfile. There are no checksums,
-// indexes, offsets, syncs or failures. A connection begins with a [Stream], which fixes the size of all its messages, so
-// requests need no parsing.
+// A leader reads a batch from its socket, writes it to the partition's file, and sends it to two followers. They write
+// it too, and the client gets its acknowledgement after theirs. Consumers are served with sendfile. There are no
+// checksums, indexes, offsets, syncs or failures. A connection begins with a [Stream], which fixes the size of all its
+// messages, so requests need no parsing.
 //
 // The server needs Linux, and a process of its own with [Environment].
 package bare

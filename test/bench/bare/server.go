@@ -11,9 +11,9 @@ import (
 	"syscall"
 )
 
-// Environment keeps Go's runtime out of the measurement. Each goroutine blocks in raw system calls, and holds its thread
-// and processor meanwhile, as in a C program with threads. So the server needs a processor for each goroutine, and a
-// garbage collection would never end.
+// Environment keeps Go's runtime out of the measurement. Each goroutine blocks in raw system calls, and holds its
+// thread and processor meanwhile, as in a C program with threads. So the server needs a processor for each goroutine,
+// and a garbage collection would never end.
 var Environment = []string{"GOMAXPROCS=128", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG=asyncpreemptoff=1"}
 
 // fileBytesMax bounds the disk use, as a broker's retention does. A full file is deleted and created again.

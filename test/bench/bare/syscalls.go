@@ -77,7 +77,8 @@ func writeAll(fd int, b []byte) error {
 // sendFile sends the bytes of a file from offset up to end. The kernel advances offset.
 func sendFile(socket, file int, offset, end int64) error {
 	for offset < end {
-		r, _, errno := syscall.RawSyscall6(syscall.SYS_SENDFILE, uintptr(socket), uintptr(file), uintptr(unsafe.Pointer(&offset)), uintptr(end-offset), 0, 0)
+		r, _, errno := syscall.RawSyscall6(syscall.SYS_SENDFILE, uintptr(socket),
+			uintptr(file), uintptr(unsafe.Pointer(&offset)), uintptr(end-offset), 0, 0)
 		if _, err := outcome(r, errno); err != nil {
 			return err
 		}

@@ -70,10 +70,11 @@ type fleet struct {
 // metadata, because one process cannot receive the streams of 1,000 machines in time.
 func (f *fleet) runBroker(ctx context.Context, id int32) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 1, byte(id/250), byte(1+id%250))}}
-	c, err := client.New(client.Config{Controllers: f.controllers, Dial: func(ctx context.Context, address string) (net.Conn, error) {
-		f.dials.Add(1)
-		return dialer.DialContext(ctx, "tcp", address)
-	}})
+	c, err := client.New(client.Config{Controllers: f.controllers,
+		Dial: func(ctx context.Context, address string) (net.Conn, error) {
+			f.dials.Add(1)
+			return dialer.DialContext(ctx, "tcp", address)
+		}})
 	if err != nil {
 		f.b.Error(err)
 		return

@@ -62,7 +62,8 @@ func startCluster(t *testing.T, results *column) *cluster {
 		}
 	}
 	// No measurement stops the last broker.
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.brokers[replicas-1].Addresses[0]), kgo.RetryTimeout(patience), kgo.RequestTimeoutOverhead(patience),
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.brokers[replicas-1].Addresses[0]),
+		kgo.RetryTimeout(patience), kgo.RequestTimeoutOverhead(patience),
 		kgo.MetadataMinAge(100*time.Millisecond)) // restoreLeaders must see the newest topics
 	c.check(err)
 	t.Cleanup(client.Close)
@@ -125,8 +126,8 @@ func (c *cluster) cpu() (sum time.Duration) {
 	return sum
 }
 
-// signal returns when it has sent s. It does not wait, unlike the verbs of the harness. Those also give up on a clean stop
-// after 30 s.
+// signal returns when it has sent s. It does not wait, unlike the verbs of the harness. Those also give up on a clean
+// stop after 30 s.
 func (c *cluster) signal(name string, s syscall.Signal) time.Time {
 	c.notePeaks()
 	pid := c.Node(name).PID
@@ -190,8 +191,8 @@ func (c *cluster) restoreLeaders() {
 	c.awaitCalm()
 }
 
-// awaitCalm waits until the cluster uses less than a third of a core, or for the time settle. Followers are still busy when
-// the metadata has arrived, and that work must not count for the next measurement.
+// awaitCalm waits until the cluster uses less than a third of a core, or for the time settle. Followers are still busy
+// when the metadata has arrived, and that work must not count for the next measurement.
 func (c *cluster) awaitCalm() {
 	const step = 300 * time.Millisecond
 	for range settle / step {

@@ -14,11 +14,14 @@ import (
 )
 
 var (
-	sizes   = flag.String("sizes", "", "numbers of partitions on each broker, separated by commas; empty skips the benchmark")
-	records = flag.String("records", "0,1", "records in each partition, separated by commas; each value gets its own cluster")
-	only    = flag.String("measure", "", "measurements, separated by commas: idle, topic, latency, failover, restart, crash, memory, busy; empty runs all")
-	span    = flag.Duration("span", 15*time.Second, "how long idle and latency measure")
-	page    = flag.String("page", "", "Markdown file whose table of measurements is replaced")
+	sizes = flag.String("sizes", "",
+		"numbers of partitions on each broker, separated by commas; empty skips the benchmark")
+	records = flag.String("records", "0,1",
+		"records in each partition, separated by commas; each value gets its own cluster")
+	only = flag.String("measure", "",
+		"measurements, separated by commas: idle, topic, latency, failover, restart, crash, memory, busy; empty runs all")
+	span = flag.Duration("span", 15*time.Second, "how long idle and latency measure")
+	page = flag.String("page", "", "Markdown file whose table of measurements is replaced")
 )
 
 func TestMain(m *testing.M) {

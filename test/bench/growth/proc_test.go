@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cpuTime reads the CPU clock of a process, as clock_getcpuclockid(3) names it on Linux. The times in /proc have steps of
-// 10 ms, which is more than a new topic costs.
+// cpuTime reads the CPU clock of a process, as clock_getcpuclockid(3) names it on Linux. The times in /proc have steps
+// of 10 ms, which is more than a new topic costs.
 func cpuTime(pid int) (time.Duration, error) {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(^int32(pid)<<3|2, &ts); err != nil {

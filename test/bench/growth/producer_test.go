@@ -42,7 +42,8 @@ func partitionsOf(topic string, n int32) (list []partition) {
 	return list
 }
 
-// producer writes with acks=all. It retries sooner than a client library, so that its pauses do not hide what is measured.
+// producer writes with acks=all.
+// It retries sooner than a client library, so that its pauses do not hide what is measured.
 type producer struct {
 	ctx   context.Context //nolint:containedctx // the test's
 	conns map[int32]*wire.Conn

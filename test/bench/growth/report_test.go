@@ -41,7 +41,8 @@ const (
 )
 
 var rows = []figure{
-	createCPU, topicCPU, topicTime, topicWritten, topicWrittenMax, idleCPU, idleMemory, peakMemory, idleFiles, quorumIdleCPU,
+	createCPU, topicCPU, topicTime, topicWritten, topicWrittenMax,
+	idleCPU, idleMemory, peakMemory, idleFiles, quorumIdleCPU,
 	quorumMemory, quorumPeakMemory, produceP50, produceP99, produceMax, failover, busyFailover, laterFailover,
 	cleanStop, cleanStart, cleanRead, crashStart, crashWritten, crashRead, dirtyStart, dirtyWritten, dirtyRead,
 }

@@ -73,8 +73,8 @@ func (c *cluster) awaitFenced() {
 	})
 }
 
-// measureFailover also measures the worst start: no log has been flushed, so each needs recovery. The bytes that it reads
-// include the metadata and the small files.
+// measureFailover also measures the worst start: no log has been flushed, so each needs recovery. The bytes that it
+// reads include the metadata and the small files.
 func (c *cluster) measureFailover() {
 	c.record(failover, c.failOver(func() {}).Seconds())
 	took, read := c.revive()

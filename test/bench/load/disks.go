@@ -59,11 +59,13 @@ func makeDisks(parent string, own bool, log io.Writer) (*disks, error) {
 	return d, nil
 }
 
-// mount mounts a new XFS on a loop device with direct I/O. Like a real disk, the device then has no page cache of its own.
+// mount mounts a new XFS on a loop device with direct I/O.
+// Like a real disk, the device then has no page cache of its own.
 func (d *disks) mount(dir string) error {
 	image := dir + ".xfs"
 	for _, step := range [][]string{
-		{"truncate", "-s", strconv.FormatInt(diskBytes, 10), image}, {"mkfs.xfs", "-q", "-s", "size=4096", image}, {"mount", "-o", "loop", image, dir},
+		{"truncate", "-s", strconv.FormatInt(diskBytes, 10), image},
+		{"mkfs.xfs", "-q", "-s", "size=4096", image}, {"mount", "-o", "loop", image, dir},
 	} {
 		if err := execute(step...); err != nil {
 			return err

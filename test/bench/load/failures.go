@@ -47,7 +47,9 @@ type node struct {
 
 var (
 	stall         = &unit{"seconds", false, func(r result) float64 { return r.Seconds }}
-	stallSessions = &unit{"session timeouts", false, func(r result) float64 { return r.Seconds / controller.DefaultSessionTimeout.Seconds() }}
+	stallSessions = &unit{"session timeouts", false, func(r result) float64 {
+		return r.Seconds / controller.DefaultSessionTimeout.Seconds()
+	}}
 )
 
 // failuresSuite measures how long a fault stops the clients. Both systems have three controllers and default timeouts.
@@ -55,7 +57,9 @@ var failuresSuite = &suite{
 	name: "failures", rounds: 3, faults: true,
 	loads: []load{
 		{name: "broker-frozen", title: "Broker frozen", sides: withKafka, fault: fault{signal: syscall.SIGSTOP, broker: true}},
-		{name: "both-frozen", title: "Broker and controller frozen", sides: withKafka, fault: fault{signal: syscall.SIGSTOP, broker: true, controller: true}},
+		{name: "both-frozen", title: "Broker and controller frozen", sides: withKafka, fault: fault{
+			signal: syscall.SIGSTOP, broker: true, controller: true,
+		}},
 		{name: "broker-killed", title: "Broker killed", sides: withKafka, fault: fault{signal: syscall.SIGKILL, broker: true}},
 		{name: "controller-frozen", title: "Controller frozen", sides: withKafka, fault: fault{signal: syscall.SIGSTOP, controller: true}},
 		{name: "controller-killed", title: "Controller killed", sides: withKafka, fault: fault{signal: syscall.SIGKILL, controller: true}},
@@ -81,14 +85,16 @@ func (r *runner) measureFault(ctx context.Context, l load) (all results, _ error
 				return nil, fmt.Errorf("%s on %s: %w", l.name, side.name, err)
 			}
 			fmt.Fprintf(r.log, "%-18s %-12s %.3f s\n", l.name, side.name, took.Seconds())
-			all = append(all, result{Load: l.name, Side: side.name, Round: round + 1, Version: s.version, Seconds: took.Seconds(), machine: r.machine})
+			all = append(all, result{
+				Load: l.name, Side: side.name, Round: round + 1, Version: s.version, Seconds: took.Seconds(), machine: r.machine,
+			})
 		}
 	}
 	return all, nil
 }
 
-// inject returns the time from a fault until all partitions take writes. If no broker fails, it is the time until a topic
-// can be created. The system is healthy before and after.
+// inject returns the time from a fault until all partitions take writes. If no broker fails, it is the time until a
+// topic can be created. The system is healthy before and after.
 func (s *system) inject(ctx context.Context, f fault) (time.Duration, error) {
 	// The random part keeps the fault from always falling at the same point between two heartbeats.
 	sleep.For(ctx, restMin+rand.N(restMin))
@@ -133,7 +139,9 @@ func (n *node) revive(ctx context.Context, after syscall.Signal) (err error) {
 
 // awaitHealthy waits until both probes succeed and all nodes have caught up. It returns the active controller.
 func (s *system) awaitHealthy(ctx context.Context) (active *node, err error) {
-	for _, check := range []func(context.Context) error{s.checkPreferredLeaders, func(ctx context.Context) error { return s.writeAll(ctx, nil) }, s.createSmallTopic} {
+	for _, check := range []func(context.Context) error{s.checkPreferredLeaders, func(ctx context.Context) error {
+		return s.writeAll(ctx, nil)
+	}, s.createSmallTopic} {
 		if err := retry(ctx, func() error { return check(ctx) }); err != nil {
 			return nil, err
 		}
@@ -149,7 +157,8 @@ func (s *system) awaitHealthy(ctx context.Context) (active *node, err error) {
 func (s *system) checkPreferredLeaders(ctx context.Context) error {
 	partitions, err := s.probedPartitions(ctx)
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
-		_, failed := s.admin.CreateTopic(ctx, manyPartitions, replicas, map[string]*string{"min.insync.replicas": new("2")}, probedTopic)
+		_, failed := s.admin.CreateTopic(ctx, manyPartitions, replicas,
+			map[string]*string{"min.insync.replicas": new("2")}, probedTopic)
 		return cmp.Or(failed, err)
 	}
 	var moved kadm.TopicsSet
@@ -170,9 +179,10 @@ func (s *system) checkPreferredLeaders(ctx context.Context) error {
 
 // activeController fails unless all voters have the committed metadata.
 func (s *system) activeController(ctx context.Context) (*node, error) {
-	resp, err := ask[*kmsg.DescribeQuorumResponse](ctx, s.nodes[survivor], &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
-		{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}},
-	}})
+	resp, err := ask[*kmsg.DescribeQuorumResponse](ctx,
+		s.nodes[survivor], &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
+			{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}},
+		}})
 	if err != nil {
 		return nil, err
 	}
@@ -190,7 +200,8 @@ func (s *system) activeController(ctx context.Context) (*node, error) {
 }
 
 func (s *system) probedPartitions(ctx context.Context) ([]kmsg.MetadataResponseTopicPartition, error) {
-	resp, err := ask[*kmsg.MetadataResponse](ctx, s.nodes[survivor], &kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{{Topic: new(probedTopic)}}})
+	resp, err := ask[*kmsg.MetadataResponse](ctx, s.nodes[survivor],
+		&kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{{Topic: new(probedTopic)}}})
 	if err != nil {
 		return nil, err
 	}
@@ -201,7 +212,8 @@ func (s *system) probedPartitions(ctx context.Context) ([]kmsg.MetadataResponseT
 // stall does not include a client's timeout.
 func (s *system) writeAll(ctx context.Context, failed *node) error {
 	partitions, err := s.probedPartitions(ctx)
-	batch, buildErr := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli()}}, recordbatch.BuildOptions{})
+	batch, buildErr := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli()}},
+		recordbatch.BuildOptions{})
 	if err := errors.Join(err, buildErr); err != nil {
 		return err
 	}

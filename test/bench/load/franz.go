@@ -18,7 +18,8 @@ import (
 // franz returns a client of the topic that is closed when ctx ends.
 func (t *topic) franz(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error) {
 	client, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(t.system.addresses...), kgo.DefaultProduceTopic(t.name), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.SeedBrokers(t.system.addresses...), kgo.DefaultProduceTopic(t.name),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
 	}, opts...)...)
 	if err == nil {
 		context.AfterFunc(ctx, client.Close)

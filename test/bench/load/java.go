@@ -31,7 +31,8 @@ func produceWithJava(ctx context.Context, t *topic) (measured, error) {
 		return nil, err
 	}
 	var output bytes.Buffer
-	cmd := t.javaTool(ctx, "ProducerPerformance", "--num-records", "2000000000", "--record-size", strconv.Itoa(recordBytes), "--throughput", "-1")
+	cmd := t.javaTool(ctx, "ProducerPerformance", "--num-records", "2000000000",
+		"--record-size", strconv.Itoa(recordBytes), "--throughput", "-1")
 	cmd.Stdout, cmd.Stderr = &output, &output
 	if err := cmd.Start(); err != nil {
 		return nil, err

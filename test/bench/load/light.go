@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// The workloads in this file use the light client. It sends prepared batches and skips the records that it fetches, so the
-// servers get most of the CPU. It does not retry: any error ends the run.
+// The workloads in this file use the light client. It sends prepared batches and skips the records that it fetches, so
+// the servers get most of the CPU. It does not retry: any error ends the run.
 
 const (
 	// inFlightMax is the number of requests that an idempotent producer may have in flight on a connection.
@@ -37,7 +37,8 @@ type share struct {
 	leader, first, count int
 }
 
-// produce returns a workload with a connection to each leader. Each request has a batch for every partition of the leader.
+// produce returns a workload with a connection to each leader.
+// Each request has a batch for every partition of the leader.
 func produce(batchBytes int) workload {
 	return func(ctx context.Context, t *topic) (measured, error) {
 		streams, err := open(replicas, func(i int) (stream, error) { return t.producer(ctx, share{leader: i}, batchBytes) })

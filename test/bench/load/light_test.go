@@ -44,12 +44,15 @@ func produceAndConsume(t *testing.T, on *topic) (produced int64) {
 	if err := on.create(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	produced = exchange(t, inFlightMax, func(ctx context.Context, s share) (stream, error) { return on.producer(ctx, s, testBatchBytes) })
+	produced = exchange(t, inFlightMax, func(ctx context.Context, s share) (stream, error) {
+		return on.producer(ctx, s, testBatchBytes)
+	})
 	if want := int64(fewPartitions * testRequests * testRecords); produced != want {
 		t.Errorf("counted %d produced records, want %d", produced, want)
 	}
 	consumed := exchange(t, 1, func(ctx context.Context, s share) (stream, error) { return on.consumer(ctx, s, readCommitted) })
-	if most := int64(fewPartitions * testRequests * fetchPartitionBytes / recordBytes); consumed <= produced || consumed > most {
+	most := int64(fewPartitions * testRequests * fetchPartitionBytes / recordBytes)
+	if consumed <= produced || consumed > most {
 		t.Errorf("counted %d consumed records, want more than %d and at most %d", consumed, produced, most)
 	}
 	return produced

@@ -91,9 +91,11 @@ func parse(args []string) (o options, _ error) {
 	systems := flags.String("systems", "skiff,kafka,limit", "run only these systems; limit is the bare copies")
 	flags.StringVar(&o.skiff, "skiff", "bin/skiff", "the `BINARY` to measure")
 	flags.StringVar(&o.before, "before", "", "an earlier `BINARY` of Skiff to compare with")
-	flags.StringVar(&o.kafka, "kafka", "", "`DIRECTORY` with the jars of Kafka and its tools; without it, Kafka and the loads with its tools are left out")
+	flags.StringVar(&o.kafka, "kafka", "",
+		"`DIRECTORY` with the jars of Kafka and its tools; without it, Kafka and the loads with its tools are left out")
 	flags.StringVar(&o.dir, "dir", os.TempDir(), "`DIRECTORY` for the data of the systems; /dev/shm excludes the disk")
-	flags.StringVar(&o.out, "out", "", "add the results of each load to this `FILE`, and skip the loads that it has already")
+	flags.StringVar(&o.out, "out", "",
+		"add the results of each load to this `FILE`, and skip the loads that it has already")
 	flags.BoolVar(&o.page, "page", false, "write the suite's table and chart into "+pagePath)
 	flags.IntVar(&o.rounds, "rounds", 0, "turns of each system in each load (default 3; 6 in the durable suite)")
 	flags.DurationVar(&o.turn, "turn", 10*time.Second, "duration of one turn")

@@ -45,7 +45,8 @@ func (s *suite) files(root string, all results) (map[string][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	begin, end := fmt.Sprintf("<!-- results of %s: begin -->\n", s.name), fmt.Sprintf("<!-- results of %s: end -->\n", s.name)
+	begin, end := fmt.Sprintf("<!-- results of %s: begin -->\n",
+		s.name), fmt.Sprintf("<!-- results of %s: end -->\n", s.name)
 	head, rest, _ := strings.Cut(string(page), begin)
 	_, tail, found := strings.Cut(rest, end)
 	if !found {
@@ -62,7 +63,8 @@ func (s *suite) files(root string, all results) (map[string][]byte, error) {
 // So may a whole load outside the chart, and the page then says so.
 func (s *suite) checkComplete(all results) error {
 	for _, l := range s.loads {
-		if all.first(l.name) == nil && s.panels != nil && !slices.ContainsFunc(s.panels, func(p panel) bool { return p.load == l.name }) {
+		if all.first(l.name) == nil && s.panels != nil &&
+			!slices.ContainsFunc(s.panels, func(p panel) bool { return p.load == l.name }) {
 			continue
 		}
 		for _, side := range l.sides {
@@ -71,7 +73,8 @@ func (s *suite) checkComplete(all results) error {
 				seconds += r.Seconds
 			}
 			if s.faults && len(all.of(l.name, side.name)) < s.rounds {
-				return fmt.Errorf("%s has fewer than %d rounds on %s; remove its lines from the file of -out, and run it again", l.name, s.rounds, side.name)
+				return fmt.Errorf("%s has fewer than %d rounds on %s; remove its lines from the file of -out, and run it again",
+					l.name, s.rounds, side.name)
 			}
 			if !s.faults && seconds < publishedSecondsMin && (seconds > 0 || side.system != limit) {
 				return fmt.Errorf("%s ran for %.1f s on %s, expected at least %d s; remove its lines from the file of -out, and run it with all systems and longer turns",

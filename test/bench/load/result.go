@@ -22,7 +22,8 @@ type totals struct {
 	took time.Duration
 }
 
-// machine describes the conditions of a run. Every result has a copy, so that the results of several runs can be merged.
+// machine describes the conditions of a run.
+// Every result has a copy, so that the results of several runs can be merged.
 type machine struct {
 	Cores int `json:"cores"`
 	// Congestion is the congestion control that test/bench/cubic.sh has set. It is empty for the default of the machine.
@@ -43,7 +44,8 @@ func (m machine) warmUp() string {
 	if m.WarmAgreed {
 		return fmt.Sprintf("Kafka was warmed up for %.0f s, until two rounds agreed.", m.WarmSeconds)
 	}
-	return fmt.Sprintf("Kafka's warm-up reached its time limit after %.0f s, so Kafka may still become faster.", m.WarmSeconds)
+	return fmt.Sprintf("Kafka's warm-up reached its time limit after %.0f s, so Kafka may still become faster.",
+		m.WarmSeconds)
 }
 
 // result is what one turn measured.
@@ -125,8 +127,10 @@ var (
 	p50              = &unit{"p50 ms", false, func(r result) float64 { return r.P50Ms }}
 	p99              = &unit{"p99 ms", false, func(r result) float64 { return r.P99Ms }}
 	residentMB       = &unit{"resident MB", false, func(r result) float64 { return float64(r.ResidentBytes) / 1e6 }}
-	diskRequests     = &unit{"writes/s of a disk", false, func(r result) float64 { return float64(r.DiskRequests) / replicas / r.Seconds }}
-	writtenPerByte   = &unit{"bytes written/byte", false, func(r result) float64 { return float64(r.DiskBytes) / replicas / r.bytes() }}
+	diskRequests     = &unit{"writes/s of a disk", false, func(r result) float64 {
+		return float64(r.DiskRequests) / replicas / r.Seconds
+	}}
+	writtenPerByte = &unit{"bytes written/byte", false, func(r result) float64 { return float64(r.DiskBytes) / replicas / r.bytes() }}
 )
 
 // results holds turns in the order in which they ran. Their file has one line of JSON for each.

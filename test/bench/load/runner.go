@@ -17,7 +17,8 @@ const (
 	// Kafka is warm when a round of all loads needs at most warmGainMean less CPU for each record than the round before,
 	// and no single load needs warmGainMax less. Single loads vary more than their mean.
 	warmGainMean, warmGainMax = 1.05, 1.15
-	// warmRoundTurns is the shortest round of the warm-up, in turns. The JVM improves too slowly for a shorter one to show it.
+	// warmRoundTurns is the shortest round of the warm-up, in turns.
+	// The JVM improves too slowly for a shorter one to show it.
 	warmRoundTurns = 6
 	// deletionDelay is the time that Kafka needs to delete the segments of released records.
 	deletionDelay = 2500 * time.Millisecond
@@ -140,7 +141,8 @@ func agree(previous, next results) bool {
 
 // measure runs the rounds of one load. The order of the sides alternates.
 //
-// The topics exist only meanwhile, because even an idle topic of 1,000 partitions delays every fetch of Kafka's followers.
+// The topics exist only meanwhile, because even an idle topic of 1,000 partitions delays every fetch of Kafka's
+// followers.
 func (r *runner) measure(ctx context.Context, l load, rounds int, span time.Duration) (all results, _ error) {
 	if r.suite.faults {
 		return r.measureFault(ctx, l)

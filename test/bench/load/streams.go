@@ -74,7 +74,8 @@ func newCompressedBatch(codec recordbatch.Codec, count int32, producerID int64) 
 		}
 		records[i] = recordbatch.Record{TimestampMs: time.Now().UnixMilli(), Value: text[:recordBytes]}
 	}
-	return recordbatch.Build(records, recordbatch.BuildOptions{Codec: codec, LeaderEpoch: -1, Producer: &recordbatch.Producer{ID: producerID}})
+	return recordbatch.Build(records,
+		recordbatch.BuildOptions{Codec: codec, LeaderEpoch: -1, Producer: &recordbatch.Producer{ID: producerID}})
 }
 
 // seal sets the sequence number and the checksum of a batch.
@@ -152,10 +153,12 @@ func (t *topic) producer(ctx context.Context, s share, batchBytes int) (stream, 
 		}
 	}
 	req := &kmsg.ProduceRequest{
-		Version: produceVersion, Acks: -1, TimeoutMillis: int32(patience.Milliseconds()), Topics: []kmsg.ProduceRequestTopic{{TopicID: t.id}},
+		Version: produceVersion, Acks: -1, TimeoutMillis: int32(patience.Milliseconds()),
+		Topics: []kmsg.ProduceRequestTopic{{TopicID: t.id}},
 	}
 	for _, partition := range conn.partitions {
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: partition, Records: batch})
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions,
+			kmsg.ProduceRequestTopicPartition{Partition: partition, Records: batch})
 	}
 	p := &producer{connection: conn, request: wire.FormatRequest(req, "light", 0), records: records}
 	for rest := p.request; len(p.batches) < len(conn.partitions); rest = rest[len(batch):] {

@@ -32,7 +32,9 @@ const (
 )
 
 // commonSettings apply to Skiff and Kafka. They free disk space within seconds, and let a consumer group start at once.
-var commonSettings = []string{"log.retention.check.interval.ms=1000", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1"}
+var commonSettings = []string{
+	"log.retention.check.interval.ms=1000", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1",
+}
 
 // system is a running cluster of three brokers.
 type system struct {
@@ -82,7 +84,8 @@ func (s *system) start(ctx context.Context, o options) (err error) {
 
 // connect waits until all brokers are live.
 func (s *system) connect(ctx context.Context) (err error) {
-	if s.client, err = kgo.NewClient(kgo.SeedBrokers(s.addresses...), kgo.MetadataMinAge(100*time.Millisecond), kgo.RequestTimeoutOverhead(patience)); err != nil {
+	if s.client, err = kgo.NewClient(kgo.SeedBrokers(s.addresses...),
+		kgo.MetadataMinAge(100*time.Millisecond), kgo.RequestTimeoutOverhead(patience)); err != nil {
 		return err
 	}
 	s.admin = kadm.NewClient(s.client)
@@ -206,7 +209,8 @@ func (s *system) startKafka(ctx context.Context, of *suite) error {
 // startKafkaNode uses the JVM settings of Kafka's start script.
 func (s *system) startKafkaNode(ctx context.Context, id int32, voters []string) (err error) {
 	n := s.nodes[id]
-	role, listener, heap, dir := "controller", "CONTROLLER", "512m", filepath.Join(s.disks.work, fmt.Sprint("controller-", id))
+	role, listener, heap, dir := "controller", "CONTROLLER", "512m", filepath.Join(s.disks.work,
+		fmt.Sprint("controller-", id))
 	if id <= replicas {
 		role, listener, heap, dir = "broker", "PLAINTEXT", "1g", s.dir(int(id)-1)
 		s.addresses = append(s.addresses, n.address)
@@ -220,7 +224,8 @@ func (s *system) startKafkaNode(ctx context.Context, id int32, voters []string) 
 	if err := os.WriteFile(config, []byte(strings.Join(settings, "\n")), 0o600); err != nil {
 		return err
 	}
-	if err := execute("java", "-cp", s.classPath(), "kafka.tools.StorageTool", "format", "-t", "c2tpZmYtYmVuY2gtMDAwMQ", "-c", config); err != nil {
+	if err := execute("java", "-cp", s.classPath(), "kafka.tools.StorageTool",
+		"format", "-t", "c2tpZmYtYmVuY2gtMDAwMQ", "-c", config); err != nil {
 		return err
 	}
 	n.restart = func(context.Context) (int, error) {

@@ -138,5 +138,6 @@ func (s *suite) text(all results) string {
 		fmt.Fprintln(columns, strings.Join(cells, "\t"))
 	}
 	_ = columns.Flush() // a Builder does not fail
-	return out.String() + "Each figure is the median of the rounds (range).\n" + strings.Join(all.conditions(), "\n") + "\n"
+	return out.String() + "Each figure is the median of the rounds (range).\n" +
+		strings.Join(all.conditions(), "\n") + "\n"
 }

@@ -12,7 +12,8 @@ import (
 // turns returns a round for each rate. A turn moves that many thousand records in a second of CPU and of time.
 func turns(load, side string, rates ...int64) (all results) {
 	for i, rate := range rates {
-		all = append(all, result{Load: load, Side: side, Round: i + 1, Seconds: 1, CPUSeconds: 1, Records: rate * 1000, P50Ms: float64(rate)})
+		all = append(all,
+			result{Load: load, Side: side, Round: i + 1, Seconds: 1, CPUSeconds: 1, Records: rate * 1000, P50Ms: float64(rate)})
 	}
 	return all
 }
@@ -27,7 +28,8 @@ func TestTableComparesTheTurnsOfOneRound(t *testing.T) {
 		want []string // the ratio of each row
 	}{
 		{
-			"the machine slows down", []row{throughput, cpu}, slices.Concat(turns("l", skiff, 8, 4, 2), turns("l", kafka, 4, 2, 1)),
+			"the machine slows down", []row{throughput, cpu},
+			slices.Concat(turns("l", skiff, 8, 4, 2), turns("l", kafka, 4, 2, 1)),
 			[]string{"2.00 (2.00 to 2.00)", "0.50 (0.50 to 0.50)"},
 		},
 		{
@@ -37,7 +39,8 @@ func TestTableComparesTheTurnsOfOneRound(t *testing.T) {
 		{"a value without its base stands alone", []row{throughput}, turns("l", skiff, 3), []string{""}},
 		{"a missing value has no row", []row{{load: "l", unit: writtenPerByte, of: skiff}}, turns("l", skiff, 3), nil},
 		{
-			"an earlier Skiff is compared once", []row{throughput, throughput}, slices.Concat(turns("l", skiff, 1), turns("l", earlier(skiff), 2)),
+			"an earlier Skiff is compared once", []row{throughput, throughput},
+			slices.Concat(turns("l", skiff, 1), turns("l", earlier(skiff), 2)),
 			[]string{"0.50 (0.50 to 0.50)"},
 		},
 	} {
@@ -72,7 +75,8 @@ func complete(s *suite, seconds float64) (all results) {
 	for _, l := range s.loads {
 		for _, side := range l.sidesOn([]string{skiff, kafka, limit, before}) {
 			all = append(all, result{
-				Load: l.name, Side: side.name, Seconds: seconds, Records: 1, CPUSeconds: 1, ResidentBytes: 1, P50Ms: 1, P99Ms: 1, DiskRequests: 1, DiskBytes: 1,
+				Load: l.name, Side: side.name, Seconds: seconds, Records: 1, CPUSeconds: 1,
+				ResidentBytes: 1, P50Ms: 1, P99Ms: 1, DiskRequests: 1, DiskBytes: 1,
 				machine: machine{DiskMBPerSecond: 1},
 			})
 		}

@@ -13,7 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// segmentBytes is the size of a segment, and also the retention of a partition. So a partition has at most two segments.
+// segmentBytes is the size of a segment, and also the retention of a partition.
+// So a partition has at most two segments.
 const segmentBytes = 128 << 20
 
 // topic is where one side of a load runs. For the bare copies, it stands for all their files.

@@ -18,14 +18,15 @@ const (
 	configDelay = time.Second
 )
 
-// transactions returns a workload of n franz-go clients. Each commits transactions of one record, one after the other, so
-// a result counts transactions as records.
+// transactions returns a workload of n franz-go clients. Each commits transactions of one record, one after the other,
+// so a result counts transactions as records.
 func transactions(n int) workload {
 	return func(ctx context.Context, t *topic) (measured, error) {
 		clients := make([]*kgo.Client, n)
 		for i := range clients {
 			var err error
-			if clients[i], err = t.franz(ctx, append(singleRecords(), kgo.TransactionalID(fmt.Sprint("load-", i)))...); err != nil {
+			clients[i], err = t.franz(ctx, append(singleRecords(), kgo.TransactionalID(fmt.Sprint("load-", i)))...)
+			if err != nil {
 				return nil, err
 			}
 			if err := commitOne(ctx, clients[i]); err != nil { // finds the coordinator, and gets a producer id

@@ -81,7 +81,8 @@ func createOne(ctx context.Context, controller *client.Client) (time.Time, error
 
 func deleteOne(ctx context.Context, controller *client.Client, name string) error {
 	return retry(ctx, func() error {
-		response, err := controller.DeleteTopics(ctx, &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: name}}})
+		response, err := controller.DeleteTopics(ctx,
+			&controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: name}}})
 		if err != nil {
 			return err
 		}

@@ -81,7 +81,8 @@ func PrintIdle(w io.Writer, figures []IdleFigure) error {
 	table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(table, "PROCESS\tPID\tCPU % OF A CORE\tRESIDENT MIB")
 	for _, f := range figures {
-		fmt.Fprintf(table, "%s\t%d\t%.2f\t%.1f\n", f.Process.Name, f.Process.PID, f.CorePercent, float64(f.ResidentBytes)/(1<<20))
+		fmt.Fprintf(table, "%s\t%d\t%.2f\t%.1f\n",
+			f.Process.Name, f.Process.PID, f.CorePercent, float64(f.ResidentBytes)/(1<<20))
 	}
 	return table.Flush()
 }

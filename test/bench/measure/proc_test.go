@@ -18,7 +18,9 @@ func TestParseStatHandlesParenthesesInTheCommand(t *testing.T) {
 }
 
 func TestParseStatRejectsMalformedLines(t *testing.T) {
-	for _, line := range []string{"", "42 nonsense", "42 (x) S 1 2", "42 (a) S 1 42 42 0 -1 4194560 100 0 0 0 x 50 0 0 20 0 9 0 100 1000000 300 1"} {
+	for _, line := range []string{
+		"", "42 nonsense", "42 (x) S 1 2", "42 (a) S 1 42 42 0 -1 4194560 100 0 0 0 x 50 0 0 20 0 9 0 100 1000000 300 1",
+	} {
 		if got, err := parseStat(line); err == nil {
 			t.Errorf("parseStat(%q) = %+v, want an error", line, got)
 		}

@@ -36,7 +36,8 @@ func (v *View) Topic(ctx context.Context, name string) (kmsg.MetadataResponseTop
 	}
 	topics := response.(*kmsg.MetadataResponse).Topics
 	if len(topics) != 1 {
-		return kmsg.MetadataResponseTopic{}, fmt.Errorf("metadata response for topic %s lists %d topics, expected 1", name, len(topics))
+		return kmsg.MetadataResponseTopic{}, fmt.Errorf("metadata response for topic %s lists %d topics, expected 1",
+			name, len(topics))
 	}
 	return topics[0], kerr.ErrorForCode(topics[0].ErrorCode)
 }

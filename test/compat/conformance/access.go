@@ -29,7 +29,8 @@ type Secured struct {
 	AdminPassword string
 }
 
-// Responses maps a probe's name and version, such as "Fetch by id v13", and then a user to a normalized response in JSON.
+// Responses maps a probe's name and version, such as "Fetch by id v13", and then a user to a normalized response in
+// JSON.
 type Responses map[string]map[string]string
 
 // AskAsEveryUser creates the users, topics and groups of the comparison, and sends every probe as every user.
@@ -109,7 +110,8 @@ func (f *fixture) probe(ctx context.Context, user string, p Probe, version int16
 func (f *fixture) request(key kmsg.Key, version int16, body string) (kmsg.Request, error) {
 	req := key.Request()
 	req.SetVersion(version)
-	decoder := json.NewDecoder(strings.NewReader("{" + os.Expand(body, func(name string) string { return string(text(f.values[name])) }) + "}"))
+	decoder := json.NewDecoder(strings.NewReader("{" +
+		os.Expand(body, func(name string) string { return string(text(f.values[name])) }) + "}"))
 	decoder.DisallowUnknownFields()
 	return req, decoder.Decode(req)
 }
@@ -144,7 +146,9 @@ func (f *fixture) connect(ctx context.Context, user string) error {
 func (f *fixture) ensure(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	for {
 		resp, err := f.send(ctx, superUser, req)
-		if err != nil || !slices.ContainsFunc(errorCodes(resp), func(code int16) bool { return code != 0 && code != kerr.TopicAlreadyExists.Code }) {
+		if err != nil || !slices.ContainsFunc(errorCodes(resp), func(code int16) bool {
+			return code != 0 && code != kerr.TopicAlreadyExists.Code
+		}) {
 			return resp, err
 		}
 		if !pause(ctx) {
@@ -165,9 +169,11 @@ func (f *fixture) ensureJSON(ctx context.Context, key kmsg.Key, version int16, b
 // topics, it also has the users, the ACLs and the token.
 func (f *fixture) create(ctx context.Context) error {
 	for name, options := range map[string]recordbatch.BuildOptions{
-		"batch": {}, "transactional": {Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: 1 << 40}},
+		"batch":         {},
+		"transactional": {Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: 1 << 40}},
 	} {
-		batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli(), Value: []byte("v")}}, options)
+		batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli(), Value: []byte("v")}},
+			options)
 		if err != nil {
 			return err
 		}
@@ -192,7 +198,8 @@ func (f *fixture) create(ctx context.Context) error {
 	if err := f.createTopics(ctx); err != nil {
 		return err
 	}
-	if _, err := f.ensureJSON(ctx, kmsg.Produce, 9, `"Acks":-1,"Topics":`+each(`{"Topic":"@","Partitions":[{"Records":${batch}}]}`, existing...)); err != nil {
+	if _, err := f.ensureJSON(ctx, kmsg.Produce, 9,
+		`"Acks":-1,"Topics":`+each(`{"Topic":"@","Partitions":[{"Records":${batch}}]}`, existing...)); err != nil {
 		return err
 	}
 	if err := f.createGroups(ctx); err != nil {
@@ -204,15 +211,18 @@ func (f *fixture) create(ctx context.Context) error {
 // createTransactions begins a transaction with all topics for each transactional id.
 func (f *fixture) createTransactions(ctx context.Context) error {
 	for _, id := range existing {
-		if _, err := f.ensure(ctx, &kmsg.FindCoordinatorRequest{Version: 1, CoordinatorType: 1, CoordinatorKey: id}); err != nil {
+		if _, err := f.ensure(ctx,
+			&kmsg.FindCoordinatorRequest{Version: 1, CoordinatorType: 1, CoordinatorKey: id}); err != nil {
 			return err
 		}
-		producer, err := f.ensureJSON(ctx, kmsg.InitProducerID, 4, `"TransactionalID":"`+id+`","TransactionTimeoutMillis":900000`)
+		producer, err := f.ensureJSON(ctx, kmsg.InitProducerID, 4,
+			`"TransactionalID":"`+id+`","TransactionTimeoutMillis":900000`)
 		if err != nil {
 			return err
 		}
 		f.values["producer"] = producer.(*kmsg.InitProducerIDResponse).ProducerID
-		add := `"TransactionalID":"` + id + `","ProducerID":${producer},"Topics":` + each(`{"Topic":"@","Partitions":[0]}`, existing...)
+		add := `"TransactionalID":"` + id + `","ProducerID":${producer},"Topics":` +
+			each(`{"Topic":"@","Partitions":[0]}`, existing...)
 		if _, err := f.ensureJSON(ctx, kmsg.AddPartitionsToTxn, 3, add); err != nil {
 			return err
 		}
@@ -245,7 +255,8 @@ func (f *fixture) createGroups(ctx context.Context) error {
 		if _, err := f.ensure(ctx, &kmsg.FindCoordinatorRequest{CoordinatorKey: group}); err != nil {
 			return err
 		}
-		if _, err := f.ensureJSON(ctx, kmsg.OffsetCommit, 8, `"Group":"`+group+`","Topics":`+each(committedTopic, existing...)); err != nil {
+		_, err := f.ensureJSON(ctx, kmsg.OffsetCommit, 8, `"Group":"`+group+`","Topics":`+each(committedTopic, existing...))
+		if err != nil {
 			return err
 		}
 	}
@@ -264,10 +275,13 @@ func errorCodes(resp kmsg.Response) (codes []int16) {
 }
 
 // varying fields depend on the clock, on chance or on earlier probes. They are compared only as set or not set.
-var varying = []string{"BaseOffset", "ProducerID", "RecordBatches", "HMAC", "TokenID", "IssueTimestamp", "ExpiryTimestamp", "MaxTimestamp", "StartTimestamp"}
+var varying = []string{
+	"BaseOffset", "ProducerID", "RecordBatches", "HMAC", "TokenID",
+	"IssueTimestamp", "ExpiryTimestamp", "MaxTimestamp", "StartTimestamp",
+}
 
-// compact shortens a normalized response, so that users with the same result share one line of the golden file. It drops
-// zero values, and replaces the user's own name in tokens.
+// compact shortens a normalized response, so that users with the same result share one line of the golden file. It
+// drops zero values, and replaces the user's own name in tokens.
 func compact(tree any, user string) any {
 	switch tree := tree.(type) {
 	case []any:

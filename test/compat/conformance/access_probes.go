@@ -40,7 +40,8 @@ func v(versions ...int16) []int16 { return versions }
 
 // Probes returns the requests of the comparison, in order.
 func Probes() []Probe {
-	return slices.Concat(readProbes(), clusterProbes(), securityProbes(), groupProbes(), consumerProbes(), transactionProbes(), writeProbes())
+	return slices.Concat(readProbes(), clusterProbes(), securityProbes(),
+		groupProbes(), consumerProbes(), transactionProbes(), writeProbes())
 }
 
 // fetchedPartition sets the defaults of Fetch, because JSON leaves zeros in list items.
@@ -57,18 +58,24 @@ func readProbes() []Probe {
 		{kmsg.Metadata, "by id", v(13), operations + "," + eachTopic(`{"TopicID":${@}}`)},
 		{kmsg.Metadata, "of an internal topic", v(13), `"Topics":[{"Topic":"__consumer_offsets"}]`},
 		// The invalid name makes the result independent of how fast a creation is.
-		{kmsg.Metadata, "with auto-creation", v(1, 13), operations + `,"AllowAutoTopicCreation":true,"Topics":` + each(`{"Topic":"@"}`, "my-known", "my-?", "?")},
+		{kmsg.Metadata, "with auto-creation", v(1, 13), operations +
+			`,"AllowAutoTopicCreation":true,"Topics":` + each(`{"Topic":"@"}`, "my-known", "my-?", "?")},
 		{kmsg.DescribeTopicPartitions, "of all topics", v(0), `"ResponsePartitionLimit":1`},
 		{kmsg.DescribeTopicPartitions, "by name", v(0), eachTopic(`{"Topic":"@"}`)},
 		{kmsg.Fetch, "by name", v(4, 12), fetch + eachTopic(`{"Topic":"@",`+fetchedPartition+`}`)},
 		{kmsg.Fetch, "by id", v(13, 17), fetch + eachTopic(`{"TopicID":${@},`+fetchedPartition+`}`)},
-		{kmsg.Fetch, "as a follower", v(17), fetch + `"ReplicaState":{"ID":7,"Epoch":1},` + eachTopic(`{"TopicID":${@},`+fetchedPartition+`}`)},
-		{kmsg.ListOffsets, "", v(1, 11), `"ReplicaID":-1,` + eachTopic(`{"Topic":"@","Partitions":[{"CurrentLeaderEpoch":-1,"Timestamp":-1}]}`)},
+		{kmsg.Fetch, "as a follower", v(17), fetch + `"ReplicaState":{"ID":7,"Epoch":1},` +
+			eachTopic(`{"TopicID":${@},`+fetchedPartition+`}`)},
+		{kmsg.ListOffsets, "", v(1, 11), `"ReplicaID":-1,` +
+			eachTopic(`{"Topic":"@","Partitions":[{"CurrentLeaderEpoch":-1,"Timestamp":-1}]}`)},
 		{kmsg.OffsetForLeaderEpoch, "", v(2, 4), eachTopic(`{"Topic":"@","Partitions":[{"CurrentLeaderEpoch":-1}]}`)},
 		{kmsg.DescribeProducers, "", v(0), eachTopic(`{"Topic":"@","Partitions":[0]}`)},
-		{kmsg.DescribeConfigs, "of topics", v(1, 4), `"Resources":` + eachName(`{"ResourceType":"TOPIC","ResourceName":"@","ConfigNames":["retention.ms"]}`)},
-		{kmsg.DescribeConfigs, "of groups", v(4), `"Resources":` + eachName(`{"ResourceType":"GROUP_CONFIG","ResourceName":"@","ConfigNames":["none"]}`)},
-		{kmsg.DescribeConfigs, "of the broker", v(4), `"Resources":` + each(`{"ResourceType":"@","ResourceName":"1","ConfigNames":["none"]}`, "BROKER", "BROKER_LOGGER", "CLIENT_METRICS")},
+		{kmsg.DescribeConfigs, "of topics", v(1, 4), `"Resources":` +
+			eachName(`{"ResourceType":"TOPIC","ResourceName":"@","ConfigNames":["retention.ms"]}`)},
+		{kmsg.DescribeConfigs, "of groups", v(4), `"Resources":` +
+			eachName(`{"ResourceType":"GROUP_CONFIG","ResourceName":"@","ConfigNames":["none"]}`)},
+		{kmsg.DescribeConfigs, "of the broker", v(4), `"Resources":` +
+			each(`{"ResourceType":"@","ResourceName":"1","ConfigNames":["none"]}`, "BROKER", "BROKER_LOGGER", "CLIENT_METRICS")},
 	}
 }
 
@@ -82,7 +89,8 @@ func clusterProbes() []Probe {
 		{kmsg.AlterPartitionAssignments, "", v(0, 1), eachTopic(`{"Topic":"@","Partitions":[{}]}`)},
 		{kmsg.ListPartitionReassignments, "", v(0), partitions},
 		{kmsg.DescribeClientQuotas, "", v(0, 1), ``},
-		{kmsg.AlterClientQuotas, "", v(0, 1), `"ValidateOnly":true,"Entries":[{` + entity + `,"Ops":[{"Key":"producer_byte_rate","Value":1000}]}]`},
+		{kmsg.AlterClientQuotas, "", v(0, 1), `"ValidateOnly":true,"Entries":[{` +
+			entity + `,"Ops":[{"Key":"producer_byte_rate","Value":1000}]}]`},
 		{kmsg.DescribeQuorum, "", v(0, 2), `"Topics":[{"Topic":"my-missing","Partitions":[{}]}]`},
 		{kmsg.UpdateFeatures, "", v(0, 2), `"FeatureUpdates":[{"Feature":"missing","MaxVersionLevel":1,"UpgradeType":1}]`},
 		{kmsg.UnregisterBroker, "", v(0), `"BrokerID":7`},
@@ -99,7 +107,8 @@ func securityProbes() []Probe {
 	)
 	return []Probe{
 		{kmsg.DescribeACLs, "by principal", v(1, 3), anyACL + `,"Principal":"User:Topic.All+deny.Topic.Describe"`},
-		{kmsg.DescribeACLs, "by match", v(3), anyACL + `,"ResourceName":"my-known","ResourcePatternType":"MATCH","Operation":"DELETE"`},
+		{kmsg.DescribeACLs, "by match", v(3), anyACL +
+			`,"ResourceName":"my-known","ResourcePatternType":"MATCH","Operation":"DELETE"`},
 		{kmsg.CreateACLs, "", v(1, 3), `"Creations":` + each(acl, "TOPIC", "CLUSTER")},
 		{kmsg.DeleteACLs, "", v(1, 3), `"Filters":` + each(`{`+anyACL+`,"Principal":"User:@"}`, "owner", "missing")},
 		{kmsg.DescribeUserSCRAMCredentials, "", v(0), `"Users":[{"Name":"none"},{"Name":"missing"}]`},
@@ -124,13 +133,15 @@ func groupProbes() []Probe {
 		{kmsg.FindCoordinator, "of groups", v(0, 3, 6), `"CoordinatorKey":"my-known","CoordinatorKeys":` + eachName(`"@"`)},
 		{kmsg.ListGroups, "", v(0, 5), ``},
 		{kmsg.DescribeGroups, "", v(0, 5, 6), `"IncludeAuthorizedOperations":true,"Groups":` + eachName(`"@"`)},
-		{kmsg.OffsetFetch, "by name", v(1, 7, 8), `"Group":"my-known",` + partitions + `,"Groups":` + eachName(`{"Group":"@",`+partitions+`}`)},
+		{kmsg.OffsetFetch, "by name", v(1, 7, 8), `"Group":"my-known",` +
+			partitions + `,"Groups":` + eachName(`{"Group":"@",`+partitions+`}`)},
 		{kmsg.OffsetFetch, "of all topics", v(2, 8), `"Group":"my-known","Groups":` + eachName(`{"Group":"@"}`)},
 	}
 	for _, group := range []string{"my-known", "my-missing"} {
 		member := `"Group":"` + group + `","MemberID":"m"`
 		probes = append(probes,
-			Probe{kmsg.JoinGroup, group, v(2, 9), member + `,"SessionTimeoutMillis":30000,"RebalanceTimeoutMillis":30000,"ProtocolType":"p","Protocols":[{"Name":"p"}]`},
+			Probe{kmsg.JoinGroup, group, v(2, 9), member +
+				`,"SessionTimeoutMillis":30000,"RebalanceTimeoutMillis":30000,"ProtocolType":"p","Protocols":[{"Name":"p"}]`},
 			Probe{kmsg.Heartbeat, group, v(0, 4), member},
 			Probe{kmsg.SyncGroup, group, v(0, 5), member + `,"ProtocolType":"p","Protocol":"p"`},
 			Probe{kmsg.LeaveGroup, group, v(0, 5), member + `,"Members":[{"MemberID":"m"}]`},
@@ -149,13 +160,16 @@ func consumerProbes() []Probe {
 	var probes []Probe
 	for _, topic := range []string{"my-known", "my-missing", "other"} {
 		probes = append(probes, Probe{kmsg.ConsumerGroupHeartbeat, topic, v(0, 1),
-			`"Group":"my-readers-of-` + topic + `","MemberID":"m","RebalanceTimeoutMillis":30000,"Topics":[],"SubscribedTopicNames":["` + topic + `"]`})
+			`"Group":"my-readers-of-` + topic +
+				`","MemberID":"m","RebalanceTimeoutMillis":30000,"Topics":[],"SubscribedTopicNames":["` + topic + `"]`})
 	}
 	return append(probes,
-		Probe{kmsg.ConsumerGroupDescribe, "of consumer groups", v(0, 1), `"IncludeAuthorizedOperations":true,"Groups":` + eachName(`"my-readers-of-@"`)},
+		Probe{kmsg.ConsumerGroupDescribe, "of consumer groups", v(0,
+			1), `"IncludeAuthorizedOperations":true,"Groups":` + eachName(`"my-readers-of-@"`)},
 		Probe{kmsg.ConsumerGroupDescribe, "of other groups", v(1), `"Groups":` + eachName(`"@"`)},
 		Probe{kmsg.OffsetCommit, "by id", v(10), `"Group":"my-known",` + eachTopic(`{"TopicID":${@},"Partitions":[{"Offset":1}]}`)},
-		Probe{kmsg.OffsetFetch, "by id", v(10), `"Groups":[{"Group":"my-known",` + eachTopic(`{"TopicID":${@},"Partitions":[0]}`) + `}]`},
+		Probe{kmsg.OffsetFetch, "by id", v(10), `"Groups":[{"Group":"my-known",` +
+			eachTopic(`{"TopicID":${@},"Partitions":[0]}`) + `}]`},
 		Probe{kmsg.OffsetFetch, "of all topic ids", v(10), `"Groups":` + eachName(`{"Group":"@"}`)},
 	)
 }
@@ -165,16 +179,19 @@ func transactionProbes() []Probe {
 	const id, produce, batch = `"TransactionalID":"my-missing",`, `"TransactionID":"my-missing","Acks":-1,`, `"Partitions":[{"Records":${transactional}}]`
 	partitions := func(names ...string) string { return `"Topics":` + each(`{"Topic":"@","Partitions":[0]}`, names...) }
 	return []Probe{
-		{kmsg.FindCoordinator, "of transactions", v(1, 6), `"CoordinatorType":1,"CoordinatorKey":"my-known","CoordinatorKeys":` + eachName(`"@"`)},
+		{kmsg.FindCoordinator, "of transactions", v(1,
+			6), `"CoordinatorType":1,"CoordinatorKey":"my-known","CoordinatorKeys":` + eachName(`"@"`)},
 		{kmsg.DescribeTransactions, "", v(0), `"TransactionalIDs":["","my-known","my-missing","other"]`},
 		{kmsg.ListTransactions, "", v(0, 2), ``},
 		{kmsg.InitProducerID, "for transactions", v(0, 5), `"TransactionalID":"my-producer","TransactionTimeoutMillis":1000`},
 		{kmsg.AddPartitionsToTxn, "of one topic", v(0, 3), id + partitions("my-known")},
-		{kmsg.AddPartitionsToTxn, "of several topics", v(3), id + partitions("my-known", "my-missing", "other", "__consumer_offsets")},
+		{kmsg.AddPartitionsToTxn, "of several topics", v(3), id +
+			partitions("my-known", "my-missing", "other", "__consumer_offsets")},
 		{kmsg.AddPartitionsToTxn, "as a broker", v(4, 5), `"Transactions":[{` + id + partitions("my-known") + `}]`},
 		{kmsg.AddOffsetsToTxn, "", v(0, 4), id + `"Group":"my-known"`},
 		{kmsg.TxnOffsetCommit, "by name", v(0, 5), id + `"Group":"my-known",` + eachTopic(committedTopic)},
-		{kmsg.TxnOffsetCommit, "by id", v(6), id + `"Group":"my-known",` + eachTopic(`{"TopicID":${@},"Partitions":[{"Offset":1}]}`)},
+		{kmsg.TxnOffsetCommit, "by id", v(6), id + `"Group":"my-known",` +
+			eachTopic(`{"TopicID":${@},"Partitions":[{"Offset":1}]}`)},
 		{kmsg.EndTxn, "", v(0, 5), id + `"Commit":true`},
 		{kmsg.WriteTxnMarkers, "", v(1, 2), `"Markers":[{` + partitions("my-missing") + `}]`},
 		{kmsg.Produce, "in a transaction", v(3, 12), produce + eachTopic(`{"Topic":"@",`+batch+`}`)},
@@ -183,7 +200,8 @@ func transactionProbes() []Probe {
 
 func writeProbes() []Probe {
 	const dryRun, produce, batch = `"ValidateOnly":true,`, `"Acks":1,`, `"Partitions":[{"Records":${batch}}]`
-	topicConfigs := dryRun + `"Resources":` + eachName(`{"ResourceType":"TOPIC","ResourceName":"@","Configs":[{"Name":"retention.ms","Value":"9000000"}]}`)
+	topicConfigs := dryRun + `"Resources":` +
+		eachName(`{"ResourceType":"TOPIC","ResourceName":"@","Configs":[{"Name":"retention.ms","Value":"9000000"}]}`)
 	groupConfigs := dryRun + `"Resources":` + eachName(`{"ResourceType":"GROUP_CONFIG","ResourceName":"@","Configs":[{"Name":"consumer.session.timeout.ms","Value":"50000"}]}`)
 	brokerConfigs := dryRun + `"Resources":[{"ResourceType":"BROKER","ResourceName":"1","Configs":[{"Name":"log.retention.ms","Value":"9000000"}]}]`
 	return []Probe{
@@ -198,7 +216,9 @@ func writeProbes() []Probe {
 		{kmsg.Produce, "by id", v(13), produce + eachTopic(`{"TopicID":${@},`+batch+`}`)},
 		{kmsg.Produce, "to an internal topic", v(7), produce + `"Topics":[{"Topic":"__consumer_offsets",` + batch + `}]`},
 		{kmsg.CreatePartitions, "", v(0, 3), dryRun + eachTopic(`{"Topic":"@","Count":2}`)},
-		{kmsg.CreateTopics, "", v(2, 6), dryRun + eachTopic(`{"Topic":"@","NumPartitions":1,"ReplicationFactor":1,"Configs":[{"Name":"retention.ms","Value":"9000000"}]}`)},
+		{kmsg.CreateTopics, "", v(2, 6), dryRun +
+			eachTopic(
+				`{"Topic":"@","NumPartitions":1,"ReplicationFactor":1,"Configs":[{"Name":"retention.ms","Value":"9000000"}]}`)},
 		{kmsg.DeleteTopics, "by name", v(1, 6), `"TopicNames":` + eachName(`"@"`) + "," + eachTopic(`{"Topic":"@"}`)},
 		{kmsg.DeleteTopics, "by id", v(6), eachTopic(`{"TopicID":${@}}`)},
 	}

@@ -77,7 +77,8 @@ func checkEveryAPIHasAProbe(ctx context.Context, t *testing.T, cluster Secured) 
 	}
 }
 
-// excusedFields returns the fields that may differ, by probe. It reads lines such as "* Probe `Fetch by id` (A, B): why".
+// excusedFields returns the fields that may differ, by probe.
+// It reads lines such as "* Probe `Fetch by id` (A, B): why".
 func excusedFields(document string) map[string][]string {
 	fields := map[string][]string{}
 	for _, m := range regexp.MustCompile("(?m)^\\* Probe `([^`]+)` \\(([^)]+)\\): .+$").FindAllStringSubmatch(document, -1) {
@@ -105,7 +106,8 @@ func compareAccess(ours, kafkas Responses, excuses map[string][]string) (faults 
 		}
 	}
 	for probe := range unused {
-		faults = append(faults, fmt.Sprintf("docs/reference/divergence.md lists a difference for %q that does not occur", probe))
+		faults = append(faults,
+			fmt.Sprintf("docs/reference/divergence.md lists a difference for %q that does not occur", probe))
 	}
 	return faults, excused
 }
@@ -154,7 +156,8 @@ func TestAccessComparisonFindsDifferences(t *testing.T) {
 		"a missing denial":           {":30", ":3", "* Probe `Fetch` (ErrorCode): why", 2},
 		"a version without a record": {"v4", "v5", "", 1},
 	} {
-		faults, _ := compareAccess(ParseResponses(strings.Replace(golden, c.from, c.to, 1)), ParseResponses(golden), excusedFields(c.document))
+		faults, _ := compareAccess(ParseResponses(strings.Replace(golden, c.from, c.to, 1)),
+			ParseResponses(golden), excusedFields(c.document))
 		if len(faults) != c.faults {
 			t.Errorf("%s: got %q, want %d faults", name, faults, c.faults)
 		}

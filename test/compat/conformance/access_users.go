@@ -36,8 +36,10 @@ func Users() []string {
 	return append(users,
 		"Cluster.Delete", "Group.Read+Topic.Read", "Group.Read+Topic.Describe", "Group.Delete+Topic.Read",
 		"Topic.Create+Topic.Describe", "Cluster.Create+Topic.Describe", "Topic.Create+Topic.DescribeConfigs",
-		"TransactionalId.Write+Topic.Write", "TransactionalId.Write+Group.Read", "TransactionalId.Write+Group.Read+Topic.Read",
-		"Topic.All+deny.Topic.Describe", "Topic.All+deny.Topic.Write", "otherhost.Topic.All", "thishost.Topic.Read", superUser)
+		"TransactionalId.Write+Topic.Write", "TransactionalId.Write+Group.Read",
+		"TransactionalId.Write+Group.Read+Topic.Read",
+		"Topic.All+deny.Topic.Describe", "Topic.All+deny.Topic.Write",
+		"otherhost.Topic.All", "thishost.Topic.Read", superUser)
 }
 
 // aclsOf returns the ACLs that a user's name lists.
@@ -59,7 +61,9 @@ func aclFor(user, modifier string, t authorizer.ResourceType, op authorizer.Oper
 		ResourceType: kmsg.ACLResourceType(t), ResourceName: "my-", ResourcePatternType: kmsg.ACLResourcePatternTypePrefixed,
 		Principal: "User:" + user, Host: "*", Operation: kmsg.ACLOperation(op), PermissionType: kmsg.ACLPermissionTypeAllow,
 	}
-	literals := map[authorizer.ResourceType]string{authorizer.TypeCluster: "kafka-cluster", authorizer.TypeDelegationToken: "*", authorizer.TypeUser: "User:owner"}
+	literals := map[authorizer.ResourceType]string{
+		authorizer.TypeCluster: "kafka-cluster", authorizer.TypeDelegationToken: "*", authorizer.TypeUser: "User:owner",
+	}
 	if name, ok := literals[t]; ok {
 		acl.ResourceName, acl.ResourcePatternType = name, kmsg.ACLResourcePatternTypeLiteral
 	}
@@ -99,7 +103,8 @@ func logIn(ctx context.Context, conn *wire.Conn, user, password string) error {
 	session, message, err := mechanism.Authenticate(ctx, "")
 	for done := false; !done && err == nil; {
 		var resp *kmsg.SASLAuthenticateResponse
-		if resp, err = (&kmsg.SASLAuthenticateRequest{Version: 1, SASLAuthBytes: message}).RequestWith(ctx, conn); err != nil {
+		resp, err = (&kmsg.SASLAuthenticateRequest{Version: 1, SASLAuthBytes: message}).RequestWith(ctx, conn)
+		if err != nil {
 			return err
 		}
 		if resp.ErrorCode != 0 {

@@ -91,7 +91,8 @@ func askOne(ctx context.Context, client *kgo.Client, step Step, request kmsg.Req
 		return "no answer", nil
 	}
 	if hasCode(response, kerr.NotCoordinator) {
-		return nil, errors.New("got NOT_COORDINATOR, which depends on the placement of partitions; send the step to the coordinator")
+		return nil, errors.New(
+			"got NOT_COORDINATOR, which depends on the placement of partitions; send the step to the coordinator")
 	}
 	if step.Hear != nil {
 		step.Hear(response)
@@ -139,15 +140,19 @@ func askExactly(ctx context.Context, client *kgo.Client, broker int32, request k
 
 // isSettled reports whether a response is independent of timing: no broker was loading, and no markers were in flight.
 func isSettled(response kmsg.Response) bool {
-	if r, ok := response.(*kmsg.DescribeTransactionsResponse); ok && strings.HasPrefix(r.TransactionStates[0].State, "Prepare") {
+	r, ok := response.(*kmsg.DescribeTransactionsResponse)
+	if ok && strings.HasPrefix(r.TransactionStates[0].State, "Prepare") {
 		return false
 	}
-	return !hasCode(response, kerr.CoordinatorLoadInProgress, kerr.CoordinatorNotAvailable, kerr.NotCoordinator, kerr.ConcurrentTransactions, kerr.NotEnoughReplicas)
+	return !hasCode(response, kerr.CoordinatorLoadInProgress, kerr.CoordinatorNotAvailable,
+		kerr.NotCoordinator, kerr.ConcurrentTransactions, kerr.NotEnoughReplicas)
 }
 
 // hasCode reports whether any part of a response has one of these errors.
 func hasCode(response kmsg.Response, errs ...*kerr.Error) bool {
-	return slices.ContainsFunc(errorCodes(response), func(code int16) bool { return slices.Contains(errs, kerr.TypedErrorForCode(code)) })
+	return slices.ContainsFunc(errorCodes(response), func(code int16) bool {
+		return slices.Contains(errs, kerr.TypedErrorForCode(code))
+	})
 }
 
 // isDefault reports whether a config has its default value. Defaults do not depend on the request, so they are not

@@ -34,9 +34,10 @@ func consumers() []Step {
 		beat("heartbeat with an earlier epoch", 1, unchanged),
 		beat("heartbeat of an unknown member", 2, func(h *heartbeat) { h.MemberID, h.InstanceID = "unknown", nil }),
 		beat("join with an instance id in use", 0, successor),
-		fixed("commit with version 8", &kmsg.OffsetCommitRequest{Group: group, MemberID: "m", Generation: 2, Topics: []kmsg.OffsetCommitRequestTopic{
-			{Topic: "tx", Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, 1)},
-		}}),
+		fixed("commit with version 8", &kmsg.OffsetCommitRequest{Group: group,
+			MemberID: "m", Generation: 2, Topics: []kmsg.OffsetCommitRequestTopic{
+				{Topic: "tx", Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, 1)},
+			}}),
 		fixed("describe as a classic group", &kmsg.DescribeGroupsRequest{Groups: []string{group}}),
 		fixed("delete with a member", &kmsg.DeleteGroupsRequest{Groups: []string{group}}),
 		beat("leave for a restart", -2, unchanged),

@@ -1,4 +1,5 @@
-// Package conformance compares Skiff's responses to admin, group and transaction requests with those of a real Apache Kafka.
+// Package conformance compares Skiff's responses to admin, group and transaction requests with those of a real Apache
+// Kafka.
 //
 // Steps lists valid and invalid requests. Each step depends on the state that the earlier ones left. Ask sends them and
 // removes fields that differ between any two clusters: addresses, ids, times, sizes and message texts. Kafka's

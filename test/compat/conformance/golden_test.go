@@ -84,7 +84,8 @@ func readGolden(t *testing.T) map[string]conformance.Answer {
 	return answers
 }
 
-// divergences returns the steps that docs/reference/divergence.md lists as different, in lines of the form `* "step": reason`.
+// divergences returns the steps that docs/reference/divergence.md lists as different, in lines of the form `* "step":
+// reason`.
 func divergences(t *testing.T) map[string]string {
 	t.Helper()
 	b, err := os.ReadFile(divergenceFile)
@@ -99,7 +100,9 @@ func divergences(t *testing.T) map[string]string {
 }
 
 // compare lists undocumented differences, and documented differences that no longer exist.
-func compare(ours []conformance.Answer, kafkas map[string]conformance.Answer, reasons map[string]string, text func(any) string) []string {
+func compare(
+	ours []conformance.Answer, kafkas map[string]conformance.Answer, reasons map[string]string, text func(any) string,
+) []string {
 	var faults []string
 	unused := maps.Clone(reasons)
 	for _, our := range ours {
@@ -116,7 +119,8 @@ func compare(ours []conformance.Answer, kafkas map[string]conformance.Answer, re
 			faults = append(faults, fmt.Sprintf("%q: Kafka answered (version %d)\n  %s\nwe (version %d)\n  %s",
 				our.Name, kafka.Version, text(kafka.Answer), our.Version, text(our.Answer)))
 		case same && explained:
-			faults = append(faults, fmt.Sprintf("%q: docs/reference/divergence.md lists a difference, but the responses are equal", our.Name))
+			faults = append(faults,
+				fmt.Sprintf("%q: docs/reference/divergence.md lists a difference, but the responses are equal", our.Name))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(unused)) {
@@ -128,7 +132,8 @@ func compare(ours []conformance.Answer, kafkas map[string]conformance.Answer, re
 func TestAdminAnswersEqualKafkas(t *testing.T) {
 	kafkas, reasons := readGolden(t), divergences(t)
 	cluster := harness.Start(t, harness.Options{Set: []string{
-		"num.partitions=1", "default.replication.factor=1", "min.insync.replicas=1", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3",
+		"num.partitions=1", "default.replication.factor=1", "min.insync.replicas=1",
+		"group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3",
 		"auto.leader.rebalance.enable=false", // a step reorders replicas, and later steps compare the leader
 	}})
 	ours := ask(t, cluster.BootstrapServers())

@@ -33,7 +33,8 @@ func (m *member) join(name string, change func(*kmsg.JoinGroupRequest)) Step {
 		r.Group, r.MemberID, r.InstanceID, r.ProtocolType, r.SessionTimeoutMillis, r.RebalanceTimeoutMillis = "g", m.id, m.instance, "consumer", 30_000, 60_000
 		subscription := kmsg.ConsumerMemberMetadata{Topics: []string{"consumed"}}
 		for _, protocol := range []string{"range", "sticky"} {
-			r.Protocols = append(r.Protocols, kmsg.JoinGroupRequestProtocol{Name: protocol, Metadata: subscription.AppendTo(nil)})
+			r.Protocols = append(r.Protocols,
+				kmsg.JoinGroupRequestProtocol{Name: protocol, Metadata: subscription.AppendTo(nil)})
 		}
 		if change != nil {
 			change(r)
@@ -98,7 +99,8 @@ func byHand(r *kmsg.OffsetCommitRequest) { r.MemberID, r.InstanceID, r.Generatio
 
 // groups returns the steps for consumer groups. Requests are sequential, so each group has one member.
 func groups() []Step {
-	all := append([]Step{fixed("create a topic to consume", create(false, topic("consumed", 1, 1), topic("left", 1, 1)))}, strangers()...)
+	all := append([]Step{fixed("create a topic to consume", create(false, topic("consumed", 1, 1), topic("left", 1, 1)))},
+		strangers()...)
 	all = append(all, dynamicMember()...)
 	return append(all, staticMember()...)
 }
@@ -204,7 +206,9 @@ func staticMember() []Step {
 		m.join("join of the process before", func(r *kmsg.JoinGroupRequest) { r.MemberID = m.earlier }),
 		fixed("describe a group with an instance", describeGroup("g")),
 		m.leave("leave as the process before", func(r *kmsg.LeaveGroupRequestMember) { r.MemberID = m.earlier }),
-		m.leave("leave with an instance that is none", func(r *kmsg.LeaveGroupRequestMember) { r.MemberID, r.InstanceID = "", kmsg.StringPtr("two") }),
+		m.leave("leave with an instance that is none", func(r *kmsg.LeaveGroupRequestMember) {
+			r.MemberID, r.InstanceID = "", kmsg.StringPtr("two")
+		}),
 		m.leave("leave by the instance alone", func(r *kmsg.LeaveGroupRequestMember) { r.MemberID = "" }),
 		fixed("describe a group whose instance left", describeGroup("g")),
 	}

@@ -81,7 +81,10 @@ func describeConfig(kind kmsg.ConfigResourceType, name string, keys ...string) k
 	return r
 }
 
-func incremental(validateOnly bool, kind kmsg.ConfigResourceType, name string, changes ...kmsg.IncrementalAlterConfigsRequestResourceConfig) kmsg.Request {
+func incremental(
+	validateOnly bool, kind kmsg.ConfigResourceType, name string,
+	changes ...kmsg.IncrementalAlterConfigsRequestResourceConfig,
+) kmsg.Request {
 	r := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	resource := kmsg.NewIncrementalAlterConfigsRequestResource()
 	resource.ResourceType, resource.ResourceName, resource.Configs = kind, name, changes

@@ -22,15 +22,21 @@ func security() []Step {
 		fixed("set a SCRAM credential by an unknown mechanism", alterScrams(nil, scram("carl", 7, 4096))),
 		fixed("set a SCRAM credential of no user", alterScrams(nil, scram("", 1, 4096))),
 		fixed("set a SCRAM credential twice in a request", alterScrams(nil, scram("carl", 1, 4096), scram("carl", 1, 8192))),
-		fixed("set one SCRAM credential and fail at another of a user", alterScrams(nil, scram("dora", 1, 4096), scram("dora", 2, 1))),
+		fixed("set one SCRAM credential and fail at another of a user",
+			alterScrams(nil, scram("dora", 1, 4096), scram("dora", 2, 1))),
 		fixed("set a SCRAM credential among bad ones", alterScrams(nil, scram("emma", 1, 4096), scram("fay", 1, 1))),
-		fixed("remove a SCRAM credential that is not there", alterScrams([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{unscram("nobody", 1)})),
-		fixed("remove a SCRAM credential by an unknown mechanism", alterScrams([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{unscram("ann", 0)})),
-		fixed("remove and set a SCRAM credential in a request", alterScrams([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{unscram("ann", 1)}, scram("ann", 1, 8192))),
-		fixed("remove one SCRAM credential of a user and set another", alterScrams([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{unscram("ann", 1)}, scram("ann", 2, 8192))),
+		fixed("remove a SCRAM credential that is not there",
+			alterScrams([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{unscram("nobody", 1)})),
+		fixed("remove a SCRAM credential by an unknown mechanism",
+			alterScrams([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{unscram("ann", 0)})),
+		fixed("remove and set a SCRAM credential in a request",
+			alterScrams([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{unscram("ann", 1)}, scram("ann", 1, 8192))),
+		fixed("remove one SCRAM credential of a user and set another",
+			alterScrams([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{unscram("ann", 1)}, scram("ann", 2, 8192))),
 		fixed("alter no SCRAM credential", alterScrams(nil)),
 		fixed("see what the SCRAM credentials are", describeScrams()),
-		fixed("remove SCRAM credentials", alterScrams([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{unscram("ann", 1), unscram("emma", 1)})),
+		fixed("remove SCRAM credentials",
+			alterScrams([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{unscram("ann", 1), unscram("emma", 1)})),
 		fixed("create a delegation token", kmsg.NewPtrCreateDelegationTokenRequest()),
 		fixed("renew a delegation token", renewToken()),
 		fixed("expire a delegation token", expireToken()),
@@ -90,7 +96,9 @@ func describeScrams(users ...string) kmsg.Request {
 	return r
 }
 
-func alterScrams(remove []kmsg.AlterUserSCRAMCredentialsRequestDeletion, set ...kmsg.AlterUserSCRAMCredentialsRequestUpsertion) kmsg.Request {
+func alterScrams(
+	remove []kmsg.AlterUserSCRAMCredentialsRequestDeletion, set ...kmsg.AlterUserSCRAMCredentialsRequestUpsertion,
+) kmsg.Request {
 	r := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	r.Deletions, r.Upsertions = remove, set
 	return r

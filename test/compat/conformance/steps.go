@@ -30,7 +30,8 @@ func Steps() []Step {
 	var all []Step
 	for _, part := range [][]Step{
 		createTopics(), describeConfigs(), alterConfigs(), compaction(), createPartitions(), electLeaders(),
-		reassign(), quotas(), describe(), features(), security(), mutationQuota(), deleteTopics(), groups(), transactions(), consumers(),
+		reassign(), quotas(), describe(), features(), security(),
+		mutationQuota(), deleteTopics(), groups(), transactions(), consumers(),
 	} {
 		all = append(all, part...)
 	}
@@ -41,9 +42,11 @@ func createTopics() []Step {
 	return []Step{
 		fixed("create a topic", create(false, topic("plain", 2, 3))),
 		fixed("create a topic that exists", create(false, topic("plain", 2, 3))),
-		fixed("create with assignments", create(false, assigned("placed", []int32{1, 2, 3}, []int32{2, 3, 1}, []int32{3, 1, 2}))),
+		fixed("create with assignments",
+			create(false, assigned("placed", []int32{1, 2, 3}, []int32{2, 3, 1}, []int32{3, 1, 2}))),
 		fixed("create with defaults", create(false, topic("defaults", -1, -1))),
-		fixed("create with a good one among bad ones", create(false, topic("good", 1, 1), topic("bad/name", 1, 1), topic("", 1, 1))),
+		fixed("create with a good one among bad ones",
+			create(false, topic("good", 1, 1), topic("bad/name", 1, 1), topic("", 1, 1))),
 		fixed("create with no partitions", create(false, topic("none", 0, 1))),
 		fixed("create with minus two partitions", create(false, topic("negative", -2, 1))),
 		fixed("create with no replicas", create(false, topic("none", 1, 0))),
@@ -72,11 +75,14 @@ func createTopics() []Step {
 
 func describeConfigs() []Step {
 	return []Step{
-		fixed("describe configs of a topic", describeConfig(kmsg.ConfigResourceTypeTopic, "kept", "retention.ms", "cleanup.policy", "min.insync.replicas")),
-		fixed("describe configs of an unknown topic", describeConfig(kmsg.ConfigResourceTypeTopic, "nowhere", "retention.ms")),
+		fixed("describe configs of a topic",
+			describeConfig(kmsg.ConfigResourceTypeTopic, "kept", "retention.ms", "cleanup.policy", "min.insync.replicas")),
+		fixed("describe configs of an unknown topic",
+			describeConfig(kmsg.ConfigResourceTypeTopic, "nowhere", "retention.ms")),
 		fixed("describe configs of a topic without a name", describeConfig(kmsg.ConfigResourceTypeTopic, "", "retention.ms")),
 		fixed("describe an unknown config", describeConfig(kmsg.ConfigResourceTypeTopic, "kept", "no.such.config")),
-		fixed("describe configs of a broker that is none", describeConfig(kmsg.ConfigResourceTypeBroker, "one", "log.retention.ms")),
+		fixed("describe configs of a broker that is none",
+			describeConfig(kmsg.ConfigResourceTypeBroker, "one", "log.retention.ms")),
 		fixed("describe configs of an unknown kind", describeConfig(77, "kept", "retention.ms")),
 	}
 }
@@ -98,7 +104,8 @@ func alterConfigs() []Step {
 		fixed("set a value of null", incremental(false, ofTopic, "kept", nothing("retention.ms", set))),
 		fixed("set a config of an unknown topic", incremental(false, ofTopic, "nowhere", change("retention.ms", set, "1"))),
 		fixed("set a config of no topic", incremental(false, ofTopic, "", change("retention.ms", set, "1"))),
-		fixed("set a config twice in a request", incremental(false, ofTopic, "kept", change("retention.ms", set, "1"), change("retention.ms", set, "2"))),
+		fixed("set a config twice in a request",
+			incremental(false, ofTopic, "kept", change("retention.ms", set, "1"), change("retention.ms", set, "2"))),
 		fixed("append to what is no list", incremental(false, ofTopic, "kept", change("retention.ms", add, "1"))),
 		fixed("subtract from what is no list", incremental(false, ofTopic, "kept", change("retention.ms", subtract, "1"))),
 		fixed("an unknown operation", incremental(false, ofTopic, "kept", change("retention.ms", 9, "1"))),
@@ -108,8 +115,10 @@ func alterConfigs() []Step {
 		fixed("remove a config that is not set", incremental(false, ofTopic, "kept", nothing("retention.ms", remove))),
 		fixed("see the default", describeConfig(ofTopic, "kept", "retention.ms")),
 		fixed("set a config of an unknown broker", incremental(false, ofBroker, "9", change("log.retention.ms", set, "1"))),
-		fixed("set a config of a broker that is none", incremental(false, ofBroker, "one", change("log.retention.ms", set, "1"))),
-		fixed("set the default of all brokers", incremental(false, ofBroker, "", change("log.retention.ms", set, "86400000"))),
+		fixed("set a config of a broker that is none",
+			incremental(false, ofBroker, "one", change("log.retention.ms", set, "1"))),
+		fixed("set the default of all brokers",
+			incremental(false, ofBroker, "", change("log.retention.ms", set, "86400000"))),
 		fixed("remove the default of all brokers", incremental(false, ofBroker, "", nothing("log.retention.ms", remove))),
 		fixed("replace all configs", replace(false, "kept", "max.message.bytes", "2000")),
 		fixed("see them replaced", describeConfig(ofTopic, "kept", "retention.ms", "max.message.bytes")),
@@ -188,7 +197,9 @@ func describe() []Step {
 		fixed("describe the cluster", kmsg.NewPtrDescribeClusterRequest()),
 		fixed("metadata of an unknown topic", metadata("nowhere")),
 		fixed("metadata of a bad name", metadata("bad/name")),
-		{Name: "metadata by an id that nobody has", Request: func(func(string) [16]byte) kmsg.Request { return metadataByID([16]byte{15: 9}) }},
+		{Name: "metadata by an id that nobody has", Request: func(func(string) [16]byte) kmsg.Request {
+			return metadataByID([16]byte{15: 9})
+		}},
 		{Name: "metadata by id", Request: func(id func(string) [16]byte) kmsg.Request { return metadataByID(id("placed")) }},
 		fixed("unregister an unknown broker", unregister(9)),
 	}
@@ -210,7 +221,9 @@ func deleteTopics() []Step {
 		fixed("delete a topic twice in a request", remove("a.b", "a.b")),
 		{Name: "delete by id", Request: func(id func(string) [16]byte) kmsg.Request { return removeID(id("plain")) }},
 		{Name: "delete by an id that nobody has", Request: func(func(string) [16]byte) kmsg.Request { return removeID([16]byte{15: 9}) }},
-		{Name: "delete by name and id at once", Request: func(id func(string) [16]byte) kmsg.Request { return removeBoth("placed", id("placed")) }},
+		{Name: "delete by name and id at once", Request: func(id func(string) [16]byte) kmsg.Request {
+			return removeBoth("placed", id("placed"))
+		}},
 		fixed("delete a good one among bad ones", remove("kept", "nowhere", "")),
 		fixed("see what is left", metadata("plain", "kept", "placed", "good")),
 	}

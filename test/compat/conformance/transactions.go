@@ -33,8 +33,8 @@ var (
 	earlierEpoch = producerChange{epoch: -1}
 )
 
-// step returns a step whose request has an exact version. It stores the producer's id and epoch, and removes what differs
-// between clusters from the response.
+// step returns a step whose request has an exact version. It stores the producer's id and epoch, and removes what
+// differs between clusters from the response.
 func (p *producer) step(name string, broker int32, request func(id func(string) [16]byte) kmsg.Request) Step {
 	return Step{Name: p.name + ": " + name, Broker: broker, Request: request, Hear: func(response kmsg.Response) {
 		switch r := response.(type) {
@@ -82,7 +82,8 @@ func summarize(records []byte) (summary []byte) {
 		if err != nil || h.Size() > int64(len(records)) {
 			return append(summary, records...)
 		}
-		summary, records = append(summary, byte(h.BaseOffset), byte(h.ProducerEpoch), byte(h.Attributes), byte(h.Size())), records[h.Size():]
+		summary, records = append(summary, byte(h.BaseOffset), byte(h.ProducerEpoch),
+			byte(h.Attributes), byte(h.Size())), records[h.Size():]
 	}
 	return summary
 }
@@ -98,13 +99,16 @@ func (p *producer) as(c producerChange, name string, broker int32, request func(
 
 func (p *producer) start(name, id string, timeout time.Duration) Step {
 	return p.fixed(name, txnCoordinator, &kmsg.InitProducerIDRequest{
-		Version: 5, TransactionalID: &id, TransactionTimeoutMillis: int32(timeout.Milliseconds()), ProducerID: -1, ProducerEpoch: -1,
+		Version: 5, TransactionalID: &id, TransactionTimeoutMillis: int32(timeout.Milliseconds()),
+		ProducerID: -1, ProducerEpoch: -1,
 	})
 }
 
 func (p *producer) restart(name string, c producerChange, version int16) Step {
 	return p.as(c, name, txnCoordinator, func(id int64, epoch int16) kmsg.Request {
-		return &kmsg.InitProducerIDRequest{Version: version, TransactionalID: &p.name, TransactionTimeoutMillis: 60_000, ProducerID: id, ProducerEpoch: epoch}
+		return &kmsg.InitProducerIDRequest{
+			Version: version, TransactionalID: &p.name, TransactionTimeoutMillis: 60_000, ProducerID: id, ProducerEpoch: epoch,
+		}
 	})
 }
 
@@ -134,7 +138,9 @@ type batch struct {
 
 func (p *producer) produce(name string, c producerChange, b batch) Step {
 	return p.as(c, name, txnLeader, func(id int64, epoch int16) kmsg.Request {
-		options := recordbatch.BuildOptions{Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: id, Epoch: epoch, BaseSequence: b.sequence}}
+		options := recordbatch.BuildOptions{Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{
+			ID: id, Epoch: epoch, BaseSequence: b.sequence,
+		}}
 		r := &kmsg.ProduceRequest{Version: b.version, TransactionID: &p.name, Acks: -1, TimeoutMillis: 10_000}
 		if b.plain {
 			options.Attributes = 0
@@ -142,16 +148,22 @@ func (p *producer) produce(name string, c producerChange, b batch) Step {
 		if b.anonymous {
 			r.TransactionID = nil
 		}
-		records, _ := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli(), Value: []byte("v")}}, options) // fails only to compress
-		r.Topics = []kmsg.ProduceRequestTopic{{Topic: "tx", Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: b.partition, Records: records}}}}
+		records, _ := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli(), Value: []byte("v")}},
+			options) // fails only to compress
+		r.Topics = []kmsg.ProduceRequestTopic{
+			{Topic: "tx", Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: b.partition, Records: records}}},
+		}
 		return r
 	})
 }
 
 func (p *producer) fetch(name string, partition int32, offset int64, isolation int8) Step {
-	return p.fixed(name, txnLeader, &kmsg.FetchRequest{Version: 6, ReplicaID: -1, MaxBytes: 1 << 20, IsolationLevel: isolation, Topics: []kmsg.FetchRequestTopic{
-		{Topic: "tx", Partitions: []kmsg.FetchRequestTopicPartition{{Partition: partition, FetchOffset: offset, PartitionMaxBytes: 1 << 20}}},
-	}})
+	return p.fixed(name, txnLeader, &kmsg.FetchRequest{Version: 6, ReplicaID: -1,
+		MaxBytes: 1 << 20, IsolationLevel: isolation, Topics: []kmsg.FetchRequestTopic{
+			{Topic: "tx", Partitions: []kmsg.FetchRequestTopicPartition{
+				{Partition: partition, FetchOffset: offset, PartitionMaxBytes: 1 << 20},
+			}},
+		}})
 }
 
 // describe also waits for the markers of the producer's transaction; see isSettled.
@@ -162,24 +174,33 @@ func (p *producer) describe(name string) Step {
 // commitOffset commits an offset of tx-0 for the group "txg". A generation above -1 comes with a member id.
 func (p *producer) commitOffset(name string, version int16, generation int32, offset int64) Step {
 	return p.step(name, GroupCoordinator, func(id func(string) [16]byte) kmsg.Request {
-		r := &kmsg.TxnOffsetCommitRequest{Version: version, TransactionalID: p.name, Group: "txg", ProducerID: p.id, ProducerEpoch: p.epoch, Generation: generation}
+		r := &kmsg.TxnOffsetCommitRequest{
+			Version: version, TransactionalID: p.name, Group: "txg",
+			ProducerID: p.id, ProducerEpoch: p.epoch, Generation: generation,
+		}
 		if generation >= 0 {
 			r.MemberID = "m"
 		}
-		r.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "tx", TopicID: id("tx"), Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1}}}}
+		r.Topics = []kmsg.TxnOffsetCommitRequestTopic{
+			{Topic: "tx", TopicID: id("tx"), Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{
+				{Offset: offset, LeaderEpoch: -1},
+			}},
+		}
 		return r
 	})
 }
 
 func (p *producer) fetchOffset(name string, stable bool) Step {
 	return p.fixed(name, GroupCoordinator, &kmsg.OffsetFetchRequest{
-		Version: 7, Group: "txg", RequireStable: stable, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "tx", Partitions: []int32{0}}},
+		Version: 7, Group: "txg", RequireStable: stable,
+		Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "tx", Partitions: []int32{0}}},
 	})
 }
 
 func transactions() []Step {
 	return slices.Concat([]Step{
-		fixed("create the topics of transactions", create(false, assigned("tx", []int32{txnLeader}, []int32{txnLeader}), assigned("__transaction_state", []int32{txnCoordinator}))),
+		fixed("create the topics of transactions", create(false, assigned("tx", []int32{txnLeader}, []int32{txnLeader}),
+			assigned("__transaction_state", []int32{txnCoordinator}))),
 	}, classicTransactions(&producer{name: "TV1"}), transactionsWithEpochs(&producer{name: "TV2"}))
 }
 
@@ -209,9 +230,11 @@ func classicTransactions(p *producer) []Step {
 		p.fetch("read committed while open", 0, 0, 1),
 		p.fetch("read committed beyond the last stable offset", 0, 1, 1),
 		p.fetch("read uncommitted while open", 0, 0, 0),
-		p.fixed("describe the producers", txnLeader, &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "tx", Partitions: []int32{0}}}}),
+		p.fixed("describe the producers", txnLeader,
+			&kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "tx", Partitions: []int32{0}}}}),
 		p.describe("describe while open"),
-		p.fixed("list", txnCoordinator, &kmsg.ListTransactionsRequest{Version: 2, DurationFilterMillis: -1, StateFilters: []string{"Ongoing", "Nonsense"}}),
+		p.fixed("list", txnCoordinator,
+			&kmsg.ListTransactionsRequest{Version: 2, DurationFilterMillis: -1, StateFilters: []string{"Ongoing", "Nonsense"}}),
 		p.end("abort", current, 4, false),
 		p.describe("describe after the abort"),
 		p.end("abort again", current, 4, false),
@@ -237,7 +260,8 @@ func offsetsInATransaction(p *producer) []Step {
 		}),
 	}
 	for _, version := range []int16{4, 6} {
-		steps = append(steps, p.commitOffset(fmt.Sprint("commit an offset for an unknown group, version ", version), version, 1, 1))
+		steps = append(steps,
+			p.commitOffset(fmt.Sprint("commit an offset for an unknown group, version ", version), version, 1, 1))
 	}
 	return append(steps,
 		p.commitOffset("commit an offset", 4, -1, 7),

@@ -46,9 +46,10 @@ func prepare(ctx context.Context, tools string) (java []string, tests []test, er
 	}
 	java = slices.Concat(cheapJVM, []string{"-javaagent:" + agents[0], "-cp", shim + ":" + jars + "/*",
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=error"})
-	inventory, err := cached(tools, "kafka-tests", []string{pom, classes, sourceDir + "/shim/Invocations.java"}, func(dir string) error {
-		return listInvocations(ctx, java, classes, dir+"/invocations.jsonl")
-	})
+	inventory, err := cached(tools,
+		"kafka-tests", []string{pom, classes, sourceDir + "/shim/Invocations.java"}, func(dir string) error {
+			return listInvocations(ctx, java, classes, dir+"/invocations.jsonl")
+		})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -42,7 +42,8 @@ func (l list) explain(r result) (cause, error) {
 	return cause{}, fmt.Errorf("failed without the text of line %d of the list: %s", entries[0].line, r.Failure)
 }
 
-// compare checks the results of the tests. Unless all is set, those that the list marks as not run count by their entry.
+// compare checks the results of the tests.
+// Unless all is set, those that the list marks as not run count by their entry.
 func compare(tests []test, results map[string]result, known list, all bool) report {
 	rep := report{byCause: map[cause]int{}}
 	for _, t := range tests {
@@ -82,8 +83,10 @@ func (rep report) print(w io.Writer) {
 	}
 	notRun := rep.count(func(c cause) bool { return c.notRun })
 	known := rep.count(func(c cause) bool { return !c.notRun })
-	fmt.Fprintf(w, "%d passed (%d flaky), %d known failures, %d listed as not run, ", rep.passed, len(rep.flaky), known, notRun)
-	fmt.Fprintf(w, "%d tested no server, %d unexpected, %d without a result\n", rep.irrelevant, len(rep.problems), rep.missing)
+	fmt.Fprintf(w, "%d passed (%d flaky), %d known failures, %d listed as not run, ",
+		rep.passed, len(rep.flaky), known, notRun)
+	fmt.Fprintf(w, "%d tested no server, %d unexpected, %d without a result\n",
+		rep.irrelevant, len(rep.problems), rep.missing)
 }
 
 // count returns the number of tests with the selected causes.

@@ -64,7 +64,8 @@ func TestEveryDifferenceFromTheListIsReported(t *testing.T) {
 }
 
 func TestATestWithoutAResultNeverCountsAsPassed(t *testing.T) {
-	if rep := compareResults(example(t), false, nil, "Produce#send", "Dirs#moveOne", "ShareTest#fetch"); rep.missing != 2 || rep.passed != 0 {
+	if rep := compareResults(example(t), false, nil, "Produce#send",
+		"Dirs#moveOne", "ShareTest#fetch"); rep.missing != 2 || rep.passed != 0 {
 		t.Errorf("got %+v, want two tests without a result", rep)
 	}
 	if rep := compareResults(example(t), true, nil, "ShareTest#fetch"); rep.missing != 1 {

@@ -44,9 +44,11 @@ func main() {
 	flag.StringVar(&o.run, "run", "", "run only this Class or Class#method; a `regexp` for the start of the name")
 	flag.StringVar(&o.skip, "skip", "", "leave out the tests whose name contains this `regexp`")
 	flag.BoolVar(&o.all, "all", false, "also run the tests that the list marks as not run")
-	flag.BoolVar(&o.resume, "resume", false, "keep earlier results; run the tests without one, then those with an unexpected one")
+	flag.BoolVar(&o.resume, "resume", false,
+		"keep earlier results; run the tests without one, then those with an unexpected one")
 	flag.BoolVar(&o.control, "control", false, "test Kafka's own servers instead of Skiff, and expect no failure")
-	flag.IntVar(&o.parallel, "parallel", 2*runtime.NumCPU(), "how many tests run at once, not counting those that mostly wait")
+	flag.IntVar(&o.parallel, "parallel", 2*runtime.NumCPU(),
+		"how many tests run at once, not counting those that mostly wait")
 	flag.IntVar(&o.retries, "retries", 1, "how often a test runs again after an unexpected failure")
 	flag.DurationVar(&o.limit, "limit", 3*time.Minute, "time limit of one test")
 	flag.DurationVar(&o.period, "for", 24*time.Hour, "start no test after this time; continue with -resume")

@@ -94,7 +94,8 @@ func (p *pool) run(ctx context.Context, t test) (result, error) {
 	}
 	p.release(j, spare() && !answer.Last)
 	seconds := time.Since(start).Round(100 * time.Millisecond).Seconds()
-	return result{Test: t.name, Status: answer.Status, Failure: answer.Failure, Seconds: seconds, Build: p.build}, ctx.Err()
+	return result{Test: t.name, Status: answer.Status, Failure: answer.Failure, Seconds: seconds, Build: p.build},
+		ctx.Err()
 }
 
 func (p *pool) take() (*jvm, error) {

@@ -26,9 +26,13 @@ func TestNamesAreUniqueAndSelectable(t *testing.T) {
 		{Class: "a.Metrics", Method: "read", ID: "4", Parameters: "codec=Gzip@1f2e"},
 		{Class: "b.Metrics", Method: "read", ID: "5"},
 	})
-	all := []string{"Log#both", "Log#both[2]", "Log#bothOrOne", "LogDirs#send[groupProtocol=consumer]", "a.Metrics#read", "b.Metrics#read"}
+	all := []string{
+		"Log#both", "Log#both[2]", "Log#bothOrOne",
+		"LogDirs#send[groupProtocol=consumer]", "a.Metrics#read", "b.Metrics#read",
+	}
 	for run, want := range map[string][]string{"": all, "Log": all[:3], "Log#both": all[:2], ".*=consumer": all[3:4], "Lo": nil} {
-		if got, err := (options{run: run}).selectTests(tests); !slices.Equal(names(got), want) || (err != nil) != (want == nil) {
+		got, err := (options{run: run}).selectTests(tests)
+		if !slices.Equal(names(got), want) || (err != nil) != (want == nil) {
 			t.Errorf("RUN=%s selects %q (%v), want %q", run, names(got), err, want)
 		}
 	}
@@ -64,8 +68,10 @@ func TestResultsSurviveARunUnlessTheirTestRunsAgain(t *testing.T) {
 	}
 	reopen(nil, result{Test: "flaky", Status: failed, Failure: "timeout", Build: "1"},
 		result{Test: "fixed", Status: failed, Failure: "wrong", Build: "1"}, result{Test: "again", Status: passed, Build: "1"})
-	reopen([]test{{name: "again"}}, result{Test: "flaky", Status: passed, Build: "1"}, result{Test: "fixed", Status: passed, Build: "2"})
-	if got := reopen(nil); len(got) != 2 || got["flaky"].Earlier != "timeout" || got["fixed"].Earlier != "" || got["fixed"].Status != passed {
+	reopen([]test{{name: "again"}}, result{Test: "flaky", Status: passed, Build: "1"},
+		result{Test: "fixed", Status: passed, Build: "2"})
+	got := reopen(nil)
+	if len(got) != 2 || got["flaky"].Earlier != "timeout" || got["fixed"].Earlier != "" || got["fixed"].Status != passed {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -82,7 +88,8 @@ func TestWaitingTestsMakeRoomUpToALimit(t *testing.T) {
 			t.Errorf("%d tests started before the end (%v), want %d", started.Load(), err, 2*jvmsPerBusyTest)
 		}
 		broken := errors.New("no java")
-		if err := inParallel(t.Context(), make([]test, 100), 2, time.Now(), func(test) error { return broken }); !errors.Is(err, broken) {
+		if err := inParallel(t.Context(), make([]test, 100), 2, time.Now(),
+			func(test) error { return broken }); !errors.Is(err, broken) {
 			t.Errorf("got %v, want %v", err, broken)
 		}
 	})

@@ -23,7 +23,8 @@ func (rep report) table() string {
 	fmt.Fprintf(&b, "| **pass** | **%d** |\n", rep.passed)
 	fmt.Fprintf(&b, "| need a feature that Skiff does not have | %d |\n", total(missing))
 	fmt.Fprintf(&b, "| meet a [documented difference](divergence.md) | %d |\n", total(differs))
-	fmt.Fprintf(&b, "| **tests of behaviour that a client can see** | **%d** |\n", rep.passed+total(missing)+total(differs))
+	fmt.Fprintf(&b, "| **tests of behaviour that a client can see** | **%d** |\n",
+		rep.passed+total(missing)+total(differs))
 	fmt.Fprintf(&b, "| need Kafka's JVM | %d |\n", total(needsJVM))
 	fmt.Fprintf(&b, "| start no server, or skip themselves | %d |\n", rep.irrelevant)
 	rep.writeCauses(&b, missing, "missing feature")

@@ -55,7 +55,8 @@ func saramaTransaction(p sarama.SyncProducer, values []string, offset int64, com
 			return fmt.Errorf("send: %w", err)
 		}
 	}
-	if err := p.AddOffsetsToTxn(map[string][]*sarama.PartitionOffsetMetadata{"in": {{Offset: offset}}}, "readers"); err != nil {
+	if err := p.AddOffsetsToTxn(map[string][]*sarama.PartitionOffsetMetadata{"in": {{Offset: offset}}},
+		"readers"); err != nil {
 		return fmt.Errorf("add offsets: %w", err)
 	}
 	if commit {
@@ -69,7 +70,8 @@ func saramaTransaction(p sarama.SyncProducer, values []string, offset int64, com
 func TestFranzGoETLWhileBrokersAreKilled(t *testing.T) {
 	needSlow(t)
 	binary := t.TempDir() + "/kgo.test"
-	if output, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-o", binary, "github.com/twmb/franz-go/pkg/kgo").CombinedOutput(); err != nil {
+	if output, err := exec.CommandContext(t.Context(), "go", "test", "-c",
+		"-o", binary, "github.com/twmb/franz-go/pkg/kgo").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, output)
 	}
 	c := start(t)

@@ -27,7 +27,8 @@ func TestTransactionalMessageCopierCopiesEachRecordOnce(t *testing.T) {
 	copier := func(timeoutMs string) *harness.Process {
 		return java(t, libs, "org.apache.kafka.tools.TransactionalMessageCopier", "--broker-list", c.servers(),
 			"--input-topic", "in", "--input-partition", "0", "--output-topic", "out", "--consumer-group", "copier",
-			"--transactional-id", "copier", "--transaction-size", "20", "--transaction-timeout", timeoutMs, "--enable-random-aborts")
+			"--transactional-id", "copier", "--transaction-size", "20",
+			"--transaction-timeout", timeoutMs, "--enable-random-aborts")
 	}
 	// A copier reads its position before it calls initTransactions. If the killed one has offsets in an open transaction,
 	// the next one waits for the timeout of that transaction. It exits after 60 s, so that timeout must be shorter.

@@ -48,7 +48,8 @@ func (c *cluster) servers() string { return strings.Join(c.BootstrapServers(), "
 
 func (c *cluster) newClient(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.BootstrapServers()...), kgo.MetadataMinAge(100*time.Millisecond))...)
+	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.BootstrapServers()...),
+		kgo.MetadataMinAge(100*time.Millisecond))...)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -108,7 +109,8 @@ func (c *cluster) read(topic string, committed bool) (values []string, err error
 			ends[o.Partition] = o.Offset
 		}
 	})
-	reader := c.newClient(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(level), kgo.KeepControlRecords(), kgo.FetchMaxWait(100*time.Millisecond))
+	reader := c.newClient(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(level),
+		kgo.KeepControlRecords(), kgo.FetchMaxWait(100*time.Millisecond))
 	defer reader.Close()
 	for len(ends) > 0 {
 		fetches := reader.PollFetches(ctx)
@@ -237,7 +239,8 @@ func jars(t *testing.T, name string) string {
 // java starts a class with the jars of a directory.
 func java(t *testing.T, jars string, args ...string) *harness.Process {
 	t.Helper()
-	return run(t, exec.Command("java", append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", jars + "/*"}, args...)...))
+	return run(t,
+		exec.Command("java", append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", jars + "/*"}, args...)...))
 }
 
 // awaitCommittedOffsets waits until the committed offsets of a group add up to want.

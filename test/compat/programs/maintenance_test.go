@@ -151,7 +151,8 @@ func (c *cluster) awaitCoordinators() {
 	c.t.Helper()
 	admin, ctx := kadm.NewClient(c.client), c.t.Context()
 	harness.Eventually(c.t, patience, "the coordinators are loaded", func() error {
-		if err := errors.Join(admin.FindGroupCoordinators(ctx, "any").Error(), admin.FindTxnCoordinators(ctx, "any").Error()); err != nil {
+		if err := errors.Join(admin.FindGroupCoordinators(ctx, "any").Error(),
+			admin.FindTxnCoordinators(ctx, "any").Error()); err != nil {
 			return err
 		}
 		c.AwaitAgreement(patience)
@@ -202,7 +203,8 @@ func (c *cluster) checkPartitions(ok func(kmsg.MetadataResponseTopicPartition) b
 	for _, topic := range resp.Topics {
 		for _, p := range topic.Partitions {
 			if !ok(p) {
-				return fmt.Errorf("%s-%d has leader %d, replicas %v and ISR %v", *topic.Topic, p.Partition, p.Leader, p.Replicas, p.ISR)
+				return fmt.Errorf("%s-%d has leader %d, replicas %v and ISR %v",
+					*topic.Topic, p.Partition, p.Leader, p.Replicas, p.ISR)
 			}
 		}
 	}

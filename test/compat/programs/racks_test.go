@@ -19,7 +19,8 @@ import (
 var rackReaders = map[string]func(t *testing.T, c *cluster, isolation string, n int) []string{
 	"franz-go": func(t *testing.T, c *cluster, isolation string, n int) (values []string) {
 		level := map[string]kgo.IsolationLevel{"read_committed": kgo.ReadCommitted(), "read_uncommitted": kgo.ReadUncommitted()}[isolation]
-		client := c.newClient(kgo.ConsumeTopics("t"), kgo.Rack("b"), kgo.FetchIsolationLevel(level), kgo.FetchMaxWait(100*time.Millisecond))
+		client := c.newClient(kgo.ConsumeTopics("t"), kgo.Rack("b"),
+			kgo.FetchIsolationLevel(level), kgo.FetchMaxWait(100*time.Millisecond))
 		defer client.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
@@ -36,8 +37,10 @@ var rackReaders = map[string]func(t *testing.T, c *cluster, isolation string, n 
 			"-X", "client.rack=b", "-X", "isolation.level="+isolation, "-X", "fetch.wait.max.ms=100")))
 	},
 	"java": func(t *testing.T, c *cluster, isolation string, n int) []string {
-		return printed(t, java(t, installed(t, "java"), "org.apache.kafka.tools.consumer.ConsoleConsumer", "--bootstrap-server", c.servers(), "--topic", "t",
-			"--from-beginning", "--max-messages", fmt.Sprint(n), "--isolation-level", isolation, "--consumer-property", "client.rack=b"))
+		return printed(t, java(t, installed(t, "java"), "org.apache.kafka.tools.consumer.ConsoleConsumer",
+			"--bootstrap-server", c.servers(), "--topic", "t",
+			"--from-beginning", "--max-messages", fmt.Sprint(n),
+			"--isolation-level", isolation, "--consumer-property", "client.rack=b"))
 	},
 }
 
@@ -52,9 +55,11 @@ func printed(t *testing.T, p *harness.Process) []string {
 
 // Each broker leads one partition, so a client that ignores the redirect reads a third in its rack.
 func TestClientsReadInTheirRack(t *testing.T) {
-	c := &cluster{t: t, Cluster: harness.Start(t, harness.Options{Controllers: 1, Racks: []string{"a", "b", "c"}, Set: []string{
-		harness.RackAwareSelector, "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1", "group.initial.rebalance.delay.ms=0",
-	}})}
+	c := &cluster{t: t,
+		Cluster: harness.Start(t, harness.Options{Controllers: 1, Racks: []string{"a", "b", "c"}, Set: []string{
+			harness.RackAwareSelector, "offsets.topic.num.partitions=1",
+			"transaction.state.log.num.partitions=1", "group.initial.rebalance.delay.ms=0",
+		}})}
 	c.client = c.newClient(kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.TransactionalID("racks"))
 	c.createTopics("t")
 	want := map[string][]string{}

@@ -18,21 +18,24 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-var karapace = flag.String("karapace", "", "what runs Karapace: docker, podman, or the path of a Python that has it installed")
+var karapace = flag.String("karapace", "",
+	"what runs Karapace: docker, podman, or the path of a Python that has it installed")
 
 func TestTheExampleOfTheSchemaRegistryPage(t *testing.T) {
 	if *karapace == "" {
 		t.Skip("run `make long SUITE=registry`")
 	}
 	libs := t.TempDir()
-	pip := exec.Command("python3", "-m", "pip", "install", "-q", "--no-deps", "--target", libs, "-r", "testdata/avro/requirements.txt")
+	pip := exec.Command("python3", "-m", "pip", "install", "-q",
+		"--no-deps", "--target", libs, "-r", "testdata/avro/requirements.txt")
 	if output, err := pip.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", pip, err, output)
 	}
 	c, shell := start(t), harness.NewShell(t, t.TempDir())
 	shell.Export("PYTHONPATH=" + libs)
 	follow := func(t *testing.T, registry, script string) string {
-		output, _, err := shell.Run(t.Context(), strings.NewReplacer("localhost:9092", c.servers(), "localhost:8081", registry).Replace(script))
+		output, _, err := shell.Run(t.Context(),
+			strings.NewReplacer("localhost:9092", c.servers(), "localhost:8081", registry).Replace(script))
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", script, err, output)
 		}

@@ -36,9 +36,11 @@ type sessionReader struct {
 var sessionReaders = map[string]sessionReader{
 	"franz-go": {true, readWithFranzGo},
 	"java": {true, func(t *testing.T, server string) func() []string {
-		return printing(java(t, installed(t, "java"), "org.apache.kafka.tools.consumer.ConsoleConsumer", "--bootstrap-server", server, "--topic", "t",
+		return printing(java(t, installed(t, "java"), "org.apache.kafka.tools.consumer.ConsoleConsumer",
+			"--bootstrap-server", server, "--topic", "t",
 			"--from-beginning", "--isolation-level", "read_committed", "--consumer-property", "fetch.max.wait.ms=100",
-			"--consumer-property", "metadata.recovery.strategy=none")) // losing the only broker would make it rejoin, and start again
+			// losing the only broker would make it rejoin, and start again
+			"--consumer-property", "metadata.recovery.strategy=none"))
 	}},
 	"kafka-python": {true, python(`
 from kafka import KafkaConsumer
@@ -55,12 +57,14 @@ while True:
 		if _, err := exec.LookPath("kcat"); err != nil && os.Getenv("SKIFF_CI") == "" {
 			t.Skip("kcat is not installed")
 		}
-		return printing(run(t, exec.Command("kcat", "-C", "-q", "-u", "-E", "-b", server, "-t", "t", "-X", "fetch.wait.max.ms=100")))
+		return printing(run(t,
+			exec.Command("kcat", "-C", "-q", "-u", "-E", "-b", server, "-t", "t", "-X", "fetch.wait.max.ms=100")))
 	}},
 }
 
 func readWithFranzGo(t *testing.T, server string) func() []string {
-	client, err := kgo.NewClient(kgo.SeedBrokers(server), kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond))
+	client, err := kgo.NewClient(kgo.SeedBrokers(server), kgo.ConsumeTopics("t"),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +89,10 @@ func python(program string) func(*testing.T, string) func() []string {
 // printing returns a function for the lines of a program's output that are numbers.
 func printing(p *harness.Process) func() []string {
 	return func() []string {
-		return slices.DeleteFunc(strings.Split(p.Output(), "\n"), func(line string) bool { _, err := strconv.Atoi(line); return err != nil })
+		return slices.DeleteFunc(strings.Split(p.Output(), "\n"), func(line string) bool {
+			_, err := strconv.Atoi(line)
+			return err != nil
+		})
 	}
 }
 
@@ -111,7 +118,8 @@ func startFetchProxy(t *testing.T, broker string) (p *fetchProxy, server string)
 	port, _ := strconv.Atoi(brokerPort)
 	p = &fetchProxy{
 		broker:        broker,
-		brokerAddress: binary.BigEndian.AppendUint32([]byte(host), uint32(port)), ownAddress: binary.BigEndian.AppendUint32([]byte(host), uint32(ownPort)),
+		brokerAddress: binary.BigEndian.AppendUint32([]byte(host), uint32(port)),
+		ownAddress:    binary.BigEndian.AppendUint32([]byte(host), uint32(ownPort)),
 	}
 	var relays sync.WaitGroup
 	t.Cleanup(func() { l.Close(); relays.Wait() })
@@ -159,7 +167,8 @@ func (p *fetchProxy) relay(client net.Conn) error {
 		if frame, err = wire.ReadFrame(broker, frameBytesMax); err != nil {
 			return err
 		}
-		if resp := (&kmsg.FetchResponse{Version: h.Version}); isFetch && wire.ParseResponse(frame, resp, h.CorrelationID) == nil {
+		resp := (&kmsg.FetchResponse{Version: h.Version})
+		if isFetch && wire.ParseResponse(frame, resp, h.CorrelationID) == nil {
 			p.count(req, resp)
 		}
 		if err := writeFrame(client, bytes.ReplaceAll(frame, p.brokerAddress, p.ownAddress)); err != nil {
@@ -189,10 +198,12 @@ func (c *cluster) transact(partition int32, values []string, end kgo.Transaction
 	c.t.Helper()
 	var records []*kgo.Record
 	for _, value := range values {
-		records = append(records, &kgo.Record{Topic: "t", Partition: partition, Key: make([]byte, 20_000), Value: []byte(value)})
+		records = append(records,
+			&kgo.Record{Topic: "t", Partition: partition, Key: make([]byte, 20_000), Value: []byte(value)})
 	}
 	ctx := c.t.Context()
-	if err := errors.Join(c.client.BeginTransaction(), c.client.ProduceSync(ctx, records...).FirstErr(), c.client.EndTransaction(ctx, end)); err != nil {
+	if err := errors.Join(c.client.BeginTransaction(),
+		c.client.ProduceSync(ctx, records...).FirstErr(), c.client.EndTransaction(ctx, end)); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -203,7 +214,8 @@ func TestClientsContinueAfterLosingTheirFetchSession(t *testing.T) {
 	c := &cluster{t: t, Cluster: harness.Start(t, harness.Options{Controllers: 1, Brokers: 1, Set: []string{
 		"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1", "group.initial.rebalance.delay.ms=0",
 	}})}
-	c.client = c.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.TransactionalID("sessions"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	c.client = c.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.TransactionalID("sessions"), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	c.createTopics("t")
 	var want []string
 	for name, reader := range sessionReaders {
@@ -220,8 +232,10 @@ func TestClientsContinueAfterLosingTheirFetchSession(t *testing.T) {
 				harness.Eventually(t, patience, "the client reads all records", func() error { return exactlyOnce(read(), want) })
 				fetches, incremental := proxy.fetches.Load(), proxy.incremental.Load()
 				harness.Eventually(t, patience, "the client fetches again, in a session if it asks for one", func() error {
-					if err := exactlyOnce(read(), want); err != nil || proxy.fetches.Load() < fetches+3 || reader.asksForSession && proxy.incremental.Load() < incremental+2 {
-						return errors.Join(err, fmt.Errorf("%d of %d fetches continued a session", proxy.incremental.Load(), proxy.fetches.Load()))
+					if err := exactlyOnce(read(), want); err != nil || proxy.fetches.Load() < fetches+3 ||
+						reader.asksForSession && proxy.incremental.Load() < incremental+2 {
+						return errors.Join(err, fmt.Errorf("%d of %d fetches continued a session",
+							proxy.incremental.Load(), proxy.fetches.Load()))
 					}
 					return nil
 				})

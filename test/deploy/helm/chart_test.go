@@ -52,8 +52,11 @@ func TestReferenceOfThePlainManifests(t *testing.T) {
 func TestScalingRestartsNoOtherPod(t *testing.T) {
 	for _, values := range []string{everything, "security.enabled=false,rack.nodeLabel=", "security.ownCertificates=true"} {
 		small, large := render(t, values), render(t, values+",broker.replicas=12,quorum.replicas=5")
-		for name, kind := range map[string]string{"skiff-broker": "StatefulSet", "skiff-quorum": "StatefulSet", "skiff-console": "Deployment"} {
-			if !reflect.DeepEqual(find(t, small, kind, name, "spec", "template"), find(t, large, kind, name, "spec", "template")) {
+		for name, kind := range map[string]string{
+			"skiff-broker": "StatefulSet", "skiff-quorum": "StatefulSet", "skiff-console": "Deployment",
+		} {
+			if !reflect.DeepEqual(find(t, small, kind, name, "spec", "template"),
+				find(t, large, kind, name, "spec", "template")) {
 				t.Errorf("with %s, scaling changes the pods of %s", values, name)
 			}
 		}
@@ -63,8 +66,11 @@ func TestScalingRestartsNoOtherPod(t *testing.T) {
 func TestConfigReachesTheNodesUnchanged(t *testing.T) {
 	manifests := render(t, `config.log\.retention\.ms=604800000,config.log\.level=warn,broker.config.log\.level=debug,config.super\.users=User:$(x)`)
 	for name, level := range map[string]string{"skiff-broker": "debug", "skiff-quorum": "warn"} {
-		args := find(t, manifests, "StatefulSet", name, "spec", "template", "spec", "containers").([]any)[0].(map[string]any)["args"].([]any)
-		for _, want := range []string{"log.retention.ms=604800000", "log.level=" + level, "super.users=User:admin;User:CN=admin;User:$$(x)"} {
+		args := find(t, manifests, "StatefulSet", name,
+			"spec", "template", "spec", "containers").([]any)[0].(map[string]any)["args"].([]any)
+		for _, want := range []string{
+			"log.retention.ms=604800000", "log.level=" + level, "super.users=User:admin;User:CN=admin;User:$$(x)",
+		} {
 			if !slices.Contains(args, any("--set="+want)) {
 				t.Errorf("%s lacks %s in %v", name, want, args)
 			}
@@ -128,7 +134,9 @@ func TestValuesReachTheirObjects(t *testing.T) {
 		`external.type=LoadBalancer,external.host=b\{id\},external.loadBalancerSourceRanges[0]=203.0.113.0/24,config.typo=1`)
 	for object, texts := range map[string][]string{
 		"StatefulSet skiff-broker": {"team:b", "priorityClassName:high ", "name:TZ"},
-		"StatefulSet skiff-quorum": {"team:a", "name:disk", "name:mount", "claimName:nfs", "mountPath:/snapshots ", "snapshot.archive.dir=/snapshots/"},
+		"StatefulSet skiff-quorum": {
+			"team:a", "name:disk", "name:mount", "claimName:nfs", "mountPath:/snapshots ", "snapshot.archive.dir=/snapshots/",
+		},
 		"Deployment skiff-admin":   {"team:a", "priorityClassName:higher"},
 		"Deployment skiff-console": {"team:a", "priorityClassName:higher"},
 		"Job skiff-prepare":        {"team:a", "--broker-config=typo=1", "--quorum-config=typo=1", "--quorum-config=balance.mode=auto"},

@@ -49,7 +49,8 @@ var installHelm = sync.OnceValues(func() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return path, cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path+".new", binary, 0o755), os.Rename(path+".new", path))
+	return path, cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755),
+		os.WriteFile(path+".new", binary, 0o755), os.Rename(path+".new", path))
 })
 
 // unpackHelm reads a conda package, which is a zip file with a tar.zst in it.
@@ -88,7 +89,8 @@ func tryRender(t *testing.T, values string) (string, error) {
 	if err != nil {
 		t.Fatalf("install helm: %v", err)
 	}
-	cmd := exec.Command(helm, "template", "skiff", "../../../packaging/helm/skiff", "--namespace", "skiff", "--set", values)
+	cmd := exec.Command(helm, "template", "skiff", "../../../packaging/helm/skiff",
+		"--namespace", "skiff", "--set", values)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -97,7 +97,8 @@ func updateWhileReplicationIsBroken(r release) {
 		r.iptables(pod, "-F", "INPUT")
 	}
 	r.kubectl("rollout", "status", "statefulset/skiff-broker", "--timeout", "4m")
-	r.upgrade("broker.podAnnotations.update=broken") // --reuse-values skips a failed release, so the next step would undo it
+	// --reuse-values skips a failed release, so the next step would undo it
+	r.upgrade("broker.podAnnotations.update=broken")
 }
 
 // scale changes the number of pods, which must not restart the others.

@@ -40,9 +40,11 @@ func TestChartLosesNoRecordThroughARollbackANewCAAndAReinstall(t *testing.T) {
 	if replaced := r.replaced(before); len(replaced) > 0 {
 		t.Fatalf("the new CA restarted %v", replaced)
 	}
-	_, err = tryView(seeds[0], append(r.credentials(), kgo.DialTLSConfig(&tls.Config{RootCAs: ca.Pool(), MinVersion: tls.VersionTLS12})))
+	_, err = tryView(seeds[0],
+		append(r.credentials(), kgo.DialTLSConfig(&tls.Config{RootCAs: ca.Pool(), MinVersion: tls.VersionTLS12})))
 	r.must(err)
-	r.kubectl("delete", "pods", "skiff-broker-1", "skiff-quorum-1001") // their new connections need the new CA on both sides
+	// their new connections need the new CA on both sides
+	r.kubectl("delete", "pods", "skiff-broker-1", "skiff-quorum-1001")
 	r.awaitHealthy(size{3, 3})
 	load.AwaitProgress(t)
 

@@ -31,7 +31,8 @@ func TestChartPassesAFirstWeek(t *testing.T) {
 	r.expectRefusal(`config.log\.retention\.huors=1`, "did you mean log.retention.hours?")
 	r.expectRefusal("broker.storage.size=200Gi", "Enlarge the volumes")
 	r.must(r.follow(harness.InChapter(t, page, "Enlarge the volumes")[0]))
-	if got := r.kubectl("get", "pvc", "data-skiff-broker-3", "-o", "jsonpath={.spec.resources.requests.storage}"); got != "200Gi" {
+	got := r.kubectl("get", "pvc", "data-skiff-broker-3", "-o", "jsonpath={.spec.resources.requests.storage}")
+	if got != "200Gi" {
 		t.Errorf("the claim requests %s, want 200Gi", got)
 	}
 	r.awaitHealthy(size{3, 3})
@@ -66,7 +67,8 @@ func (r release) expectRefusal(values, text string) {
 func (r release) follow(block harness.Block) error {
 	packaging, err := filepath.Abs("../../../packaging")
 	r.must(err)
-	cmd := exec.Command("timeout", "6m", "bash", "-euo", "pipefail", "-c", `kubectl() { command kubectl --namespace "$HELM_NAMESPACE" "$@"; }; `+block.Text)
+	cmd := exec.Command("timeout", "6m", "bash", "-euo",
+		"pipefail", "-c", `kubectl() { command kubectl --namespace "$HELM_NAMESPACE" "$@"; }; `+block.Text)
 	cmd.Dir, cmd.Env = r.TempDir(), append(os.Environ(), "HELM_NAMESPACE="+r.namespace)
 	r.must(os.Symlink(packaging, filepath.Join(cmd.Dir, "packaging")))
 	r.Logf("following %s:%d", block.File, block.Line)

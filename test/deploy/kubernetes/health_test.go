@@ -71,7 +71,9 @@ func tryView(seed string, options []kgo.Opt) (view, error) {
 		return view{}, err
 	}
 	request := kmsg.NewPtrDescribeQuorumRequest()
-	request.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
+	request.Topics = []kmsg.DescribeQuorumRequestTopic{
+		{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)},
+	}
 	quorum, err := request.RequestWith(ctx, client)
 	if err == nil {
 		err = kerr.ErrorForCode(quorum.ErrorCode)

@@ -14,7 +14,8 @@ func TestPlainManifestsStartOneClusterOnly(t *testing.T) {
 	manifests, err := os.ReadFile("../../../packaging/kubernetes/skiff.yaml")
 	r.must(err)
 	small := filepath.Join(t.TempDir(), "skiff.yaml") // the requests do not fit on one small node
-	r.must(os.WriteFile(small, regexp.MustCompile(`"requests":\{[^}]*\}`).ReplaceAll(manifests, []byte(`"requests":{"cpu":"10m","memory":"128Mi"}`)), 0o600))
+	r.must(os.WriteFile(small, regexp.MustCompile(`"requests":\{[^}]*\}`).ReplaceAll(manifests,
+		[]byte(`"requests":{"cpu":"10m","memory":"128Mi"}`)), 0o600))
 	r.kubectl("apply", "--filename", small)
 	r.kubectl("wait", "deployment/skiff-admin", "--for", "condition=Available", "--timeout", "4m")
 	clusterID := r.awaitHealthy(size{3, 3}).Cluster
@@ -24,7 +25,8 @@ func TestPlainManifestsStartOneClusterOnly(t *testing.T) {
 	r.kubectl("apply", "--filename", small, "--selector", "app.kubernetes.io/component=prepare")
 	r.kubectl("wait", "job/skiff-prepare", "--for", "condition=Complete", "--timeout", "2m")
 	r.kubectl("apply", "--filename", small)
-	if recorded := r.kubectl("get", "configmap", "skiff-cluster", "-o", `jsonpath={.data.cluster\.id}`); recorded != clusterID {
+	recorded := r.kubectl("get", "configmap", "skiff-cluster", "-o", `jsonpath={.data.cluster\.id}`)
+	if recorded != clusterID {
 		t.Fatalf("the ConfigMap has the cluster id %q, want %s", recorded, clusterID)
 	}
 

@@ -95,7 +95,8 @@ func (r release) upgrade(values string) {
 
 func (r release) secret(name, key string) []byte {
 	r.Helper()
-	value, err := base64.StdEncoding.DecodeString(r.kubectl("get", "secret", name, "-o", `go-template={{index .data "`+key+`"}}`))
+	value, err := base64.StdEncoding.DecodeString(r.kubectl("get", "secret", name,
+		"-o", `go-template={{index .data "`+key+`"}}`))
 	r.must(err)
 	return value
 }

@@ -103,7 +103,9 @@ func TestEveryAlertHasACaseAndACommand(t *testing.T) {
 	if checkRule(r, nil) == nil {
 		t.Error("a rule without a case passes")
 	}
-	for _, r.Annotations.Command = range []string{"", "skiff dctor", "skiff quorum", "skiff quorum stats", "skiff history --snce 1h", "skiff broker describe"} {
+	for _, r.Annotations.Command = range []string{
+		"", "skiff dctor", "skiff quorum", "skiff quorum stats", "skiff history --snce 1h", "skiff broker describe",
+	} {
 		if checkRule(r, cases) == nil {
 			t.Errorf("the command %q passes", r.Annotations.Command)
 		}
@@ -136,7 +138,9 @@ func promtoolTest(c scenario, healthy map[string]string, rules []rule) object {
 	const firing, everFired = `ALERTS{alertstate="firing"}`, `count_over_time(ALERTS{alertstate="firing"}[1d])`
 	checks := []object{expect(c.Minute, everFired)}
 	if i := slices.IndexFunc(rules, func(r rule) bool { return r.Alert == c.Fires }); c.Fires != "" {
-		alert, withLabels := object{"labels": `{alertname="` + c.Fires + `"}`, "value": 1}, `ALERTS{alertstate="firing",cluster="production"`
+		alert, withLabels := object{
+			"labels": `{alertname="` + c.Fires + `"}`, "value": 1,
+		}, `ALERTS{alertstate="firing",cluster="production"`
 		for _, label := range submatches(templateLabel, rules[max(i, 0)].Annotations.Summary) {
 			withLabels += "," + label + `!=""`
 		}
@@ -180,7 +184,9 @@ func TestAlertsFireOnlyForTheirFault(t *testing.T) {
 			}
 		}
 	}
-	for _, wrong := range []scenario{{Fires: "SkiffLogDirFull", Minute: 5}, {Minute: 5, Series: map[string]string{"skiff_disk_low": "1"}}} {
+	for _, wrong := range []scenario{
+		{Fires: "SkiffLogDirFull", Minute: 5}, {Minute: 5, Series: map[string]string{"skiff_disk_low": "1"}},
+	} {
 		if err := promtool(t, s.Healthy, []scenario{wrong}); err == nil || !strings.Contains(err.Error(), "got:") {
 			t.Errorf("the wrong case %+v: %v", wrong, err)
 		}

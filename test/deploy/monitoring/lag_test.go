@@ -24,7 +24,8 @@ type workload struct {
 }
 
 func (w workload) client(opts ...kgo.Opt) *kgo.Client {
-	opts = append(opts, kgo.SeedBrokers(w.c.BootstrapServers()...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond))
+	opts = append(opts, kgo.SeedBrokers(w.c.BootstrapServers()...),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond))
 	client, err := kgo.NewClient(append(opts, w.c.KafkaOptions()...)...)
 	must(w.t, err)
 	w.t.Cleanup(client.Close)
@@ -56,8 +57,8 @@ var wantLag = map[string]string{
 	"empty orders 0": "1 20 19", "empty orders 1": "25 20 -5",
 }
 
-// startWorkload gives each partition of orders 5 plain records, a committed transaction of 4, an aborted one of 6 and an open
-// one of 3. The topic live has steady traffic until the test ends.
+// startWorkload gives each partition of orders 5 plain records, a committed transaction of 4, an aborted one of 6 and
+// an open one of 3. The topic live has steady traffic until the test ends.
 func startWorkload(t *testing.T, c *harness.Cluster) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
@@ -120,7 +121,8 @@ func (s server) lag() (map[string]string, error) {
 
 // lagOfKafkasTool returns the output of kafka-consumer-groups.sh in the form of wantLag.
 func lagOfKafkasTool(t *testing.T, c *harness.Cluster, jars string) map[string]string {
-	out, err := exec.CommandContext(t.Context(), "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", filepath.Join(jars, "*"),
+	out, err := exec.CommandContext(t.Context(), "java", "-XX:TieredStopAtLevel=1",
+		"-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", filepath.Join(jars, "*"),
 		"org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", "--bootstrap-server", c.BootstrapServers()[0],
 		"--command-config", c.Secrets().PasswordConfig(), "--timeout", "60000", "--describe", "--all-groups").CombinedOutput()
 	if t.Logf("%s", out); err != nil {
@@ -149,7 +151,8 @@ func compareLag(t *testing.T, c *harness.Cluster, s server) {
 		return err
 	})
 	for _, query := range []string{
-		`count(kafka_consumergroup_members{consumergroup=~"classic|modern"} == 1) == 2`, `count(0 < skiff_consumergroup_lag_seconds < 600) == 3`,
+		`count(kafka_consumergroup_members{consumergroup=~"classic|modern"} == 1) == 2`,
+		`count(0 < skiff_consumergroup_lag_seconds < 600) == 3`,
 	} {
 		harness.Eventually(t, patience, "members and age", func() error { return s.wantData(query) })
 	}

@@ -37,7 +37,10 @@ func startPrometheus(t *testing.T, c *harness.Cluster) server {
 				targets = append(targets, n.Admin)
 			}
 		}
-		jobs = append(jobs, object{"job_name": "skiff-" + role, "static_configs": []object{{"targets": targets, "labels": object{"cluster": "production"}}}})
+		jobs = append(jobs,
+			object{"job_name": "skiff-" + role, "static_configs": []object{
+				{"targets": targets, "labels": object{"cluster": "production"}},
+			}})
 	}
 	config, err := yaml.Marshal(object{"global": object{"scrape_interval": "1s"}, "scrape_configs": jobs})
 	must(t, err)
@@ -45,7 +48,8 @@ func startPrometheus(t *testing.T, c *harness.Cluster) server {
 	must(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), config, 0o600))
 	address, err := freeport.Address()
 	must(t, err)
-	cmd := exec.Command("prometheus", "--config.file", filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", address)
+	cmd := exec.Command("prometheus", "--config.file", filepath.Join(dir, "prometheus.yml"),
+		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", address)
 	harness.StartProcess(t, cmd, filepath.Join(c.Dir(), "logs", "prometheus.log"))
 	return server("http://" + address)
 }
@@ -138,8 +142,8 @@ func (s server) checkTarget(q target) error {
 	return s.wantData(defaults.Replace(q.Expr), submatches(legendLabel, q.LegendFormat)...)
 }
 
-// checkAlert checks that each metric of a rule exists, with the labels that the rule uses. With "bool" after each comparison,
-// the whole rule must return data too. It returns none if the labels of two operands do not match.
+// checkAlert checks that each metric of a rule exists, with the labels that the rule uses. With "bool" after each
+// comparison, the whole rule must return data too. It returns none if the labels of two operands do not match.
 func (s server) checkAlert(r rule) error {
 	printed := submatches(templateLabel, r.Annotations.Summary)
 	labels := slices.Clone(printed)
@@ -169,7 +173,8 @@ func TestPrometheusScrapesACluster(t *testing.T) {
 	needProgram(t, "prometheus")
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Controllers: 1, Brokers: 3, Secure: true, Set: []string{
-		"admin.metrics.lag.interval.ms=500", "offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=1", "group.initial.rebalance.delay.ms=0",
+		"admin.metrics.lag.interval.ms=500", "offsets.topic.num.partitions=3",
+		"transaction.state.log.num.partitions=1", "group.initial.rebalance.delay.ms=0",
 	}})
 	s := startPrometheus(t, c)
 	startWorkload(t, c)
@@ -179,7 +184,8 @@ func TestPrometheusScrapesACluster(t *testing.T) {
 			harness.Eventually(t, patience, "a panel", func() error { return s.checkTarget(q) })
 		}
 		for _, q := range []target{
-			{`kafka_consumer_group_lag`, ""}, {`kafka_consumergroup_lag`, "{{group}}"}, {`kafka_consumergroup_lag{cluster="test"}`, ""}, {`sum(up) * 0 / 0`, ""},
+			{`kafka_consumer_group_lag`, ""}, {`kafka_consumergroup_lag`, "{{group}}"},
+			{`kafka_consumergroup_lag{cluster="test"}`, ""}, {`sum(up) * 0 / 0`, ""},
 		} {
 			if err := s.checkTarget(q); !errors.Is(err, errNoData) {
 				t.Errorf("the wrong query %+v: %v", q, err)
@@ -191,7 +197,8 @@ func TestPrometheusScrapesACluster(t *testing.T) {
 			harness.Eventually(t, patience, r.Alert, func() error { return s.checkAlert(r) })
 		}
 		for _, expr := range []string{
-			`skiff_disk_low == 1 or skiff_disk_full == 1`, `up{job="skiff"} == 0`, `max by (node) (skiff_disk_low) > 0`, `skiff_broker_log_dir_full > skiff_broker_fenced`,
+			`skiff_disk_low == 1 or skiff_disk_full == 1`, `up{job="skiff"} == 0`,
+			`max by (node) (skiff_disk_low) > 0`, `skiff_broker_log_dir_full > skiff_broker_fenced`,
 		} {
 			if err := s.checkAlert(rule{Expr: expr}); !errors.Is(err, errNoData) {
 				t.Errorf("the wrong rule %s: %v", expr, err)

@@ -66,7 +66,8 @@ func needChromium(t *testing.T) string {
 func newTab(t *testing.T, origin string) *tab {
 	t.Helper()
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(needChromium(t)), chromedp.DisableGPU,
-		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("hide-scrollbars", true),
+		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update",
+			true), chromedp.Flag("hide-scrollbars", true),
 		chromedp.Flag("no-sandbox", os.Geteuid() == 0), // the sandbox refuses to run as root
 		// A request to another host is recorded, and then fails here.
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"),
@@ -154,7 +155,8 @@ func (b *tab) resize(width int64) { run(b, chromedp.EmulateViewport(width, 900))
 
 // colours sets the colour scheme to "light" or "dark".
 func (b *tab) colours(scheme string) {
-	call(b, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}})
+	call(b, emulation.SetEmulatedMedia,
+		emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}})
 }
 
 // open loads a page and returns its HTTP status.
@@ -168,7 +170,8 @@ func (b *tab) press(keys string) {
 	run(b, chromedp.KeyEvent(keys))
 }
 
-// shortcut presses a printable key. Unlike press, it types nothing if the page handles the key, as a real keyboard does.
+// shortcut presses a printable key.
+// Unlike press, it types nothing if the page handles the key, as a real keyboard does.
 func (b *tab) shortcut(key string) {
 	b.t.Helper()
 	call(b, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: "keyDown", Key: key, Text: key})
@@ -191,7 +194,8 @@ func (b *tab) await(condition string) {
 func (b *tab) awaitText(selector string, texts ...string) {
 	b.t.Helper()
 	for _, text := range texts {
-		b.await(fmt.Sprintf(`document.readyState == "complete" && document.querySelector(%q)?.innerText.replace(/\s+/g, " ").includes(%q)`, selector, text))
+		b.await(fmt.Sprintf(`document.readyState == "complete" && document.querySelector(%q)?.innerText.replace(/\s+/g, " ").includes(%q)`,
+			selector, text))
 	}
 }
 

@@ -23,7 +23,9 @@ func TestBrowserFindsEachFlawOfABadPage(t *testing.T) {
 	found := b.flaws()
 	harness.Eventually(t, patience, "every flaw is found", func() error {
 		found = append(found, b.takeOffences()...)
-		for _, want := range []string{"color-contrast", "image-alt", "sideways", "request to another host", "script error", "security violation"} {
+		for _, want := range []string{
+			"color-contrast", "image-alt", "sideways", "request to another host", "script error", "security violation",
+		} {
 			if !strings.Contains(strings.Join(found, "\n"), want) {
 				return fmt.Errorf("no %q in %q", want, found)
 			}

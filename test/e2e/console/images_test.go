@@ -36,7 +36,8 @@ func TestScreenshotsOfAFailover(t *testing.T) {
 
 	b.colours("light")
 	b.open("/changes?lane=failures&q=broker+2")
-	b.open("/topics/orders?at=" + eval[string](b, `[...document.querySelectorAll("li.failure")].at(-1).id.replace("change-", "")`))
+	b.open("/topics/orders?at=" +
+		eval[string](b, `[...document.querySelectorAll("li.failure")].at(-1).id.replace("change-", "")`))
 	b.awaitText(".verdict", "broker 2")
 	b.save(*images, "console-past", chromedp.CaptureScreenshot())
 }

@@ -22,7 +22,8 @@ func TestOpenPageReportsAnOutageAndComesBack(t *testing.T) {
 	address := harness.FreeAddress(t)
 	var console *harness.Process
 	startConsole := func() {
-		cmd := exec.Command(harness.Binary(t), "console", "--listen", address, "--controllers", strings.Join(c.Controllers(), ","))
+		cmd := exec.Command(harness.Binary(t), "console", "--listen", address,
+			"--controllers", strings.Join(c.Controllers(), ","))
 		console = harness.StartProcess(t, cmd, filepath.Join(t.TempDir(), "console.log"))
 		console.AwaitLine(t, address)
 	}

@@ -14,7 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-var screenshots = flag.String("screenshots", "", "directory for a screenshot of every page, in each colour scheme and width")
+var screenshots = flag.String("screenshots", "",
+	"directory for a screenshot of every page, in each colour scheme and width")
 
 // pageBytesMax is far more than any page needs, and far less than the large record.
 const pageBytesMax = 1 << 20

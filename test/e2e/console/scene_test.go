@@ -38,7 +38,8 @@ func startShop(t *testing.T) scene {
 	var records []*kgo.Record
 	for i := range 1000 {
 		records = append(records, &kgo.Record{
-			Topic: "orders", Key: fmt.Appendf(nil, "order-%d", i), Headers: []kgo.RecordHeader{{Key: "source", Value: []byte("web")}},
+			Topic: "orders", Key: fmt.Appendf(nil, "order-%d",
+				i), Headers: []kgo.RecordHeader{{Key: "source", Value: []byte("web")}},
 			Value: fmt.Appendf(nil, `{"id":%d,"customer":"c-%d","total":%d.50}`, i, i*7%90, i*13%200),
 		})
 	}
@@ -56,7 +57,8 @@ func (s scene) skiff(args ...string) (output string) {
 	return output
 }
 
-// createTopic retries, because an attempt can time out on a busy machine. That attempt may still have created the topic.
+// createTopic retries, because an attempt can time out on a busy machine.
+// That attempt may still have created the topic.
 func (s scene) createTopic(name string, flags ...string) {
 	s.t.Helper()
 	harness.Eventually(s.t, patience, "topic "+name+" exists", func() error {
@@ -80,7 +82,8 @@ func (s scene) moveTo(topic string, broker int, flags ...string) {
 
 func (s scene) client(options ...kgo.Opt) *kgo.Client {
 	s.t.Helper()
-	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(s.BootstrapServers()...), kgo.MetadataMinAge(100*time.Millisecond))...)
+	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(s.BootstrapServers()...),
+		kgo.MetadataMinAge(100*time.Millisecond))...)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -131,7 +134,10 @@ func (s scene) plantOddities() {
 	s.produce(s.client(kgo.ProducerBatchMaxBytes(11_000_000), kgo.ProducerBatchCompression(kgo.NoCompression())),
 		&kgo.Record{Topic: "odd", Key: []byte("large"), Value: bytes.Repeat([]byte("x"), largeRecordBytes)},
 		&kgo.Record{Topic: "odd", Key: []byte("binary"), Value: []byte{0xff, 0, 1, 0x1b}},
-		&kgo.Record{Topic: "odd", Key: []byte(markup), Value: []byte(markup), Headers: []kgo.RecordHeader{{Key: markup, Value: []byte(markup)}}})
+		&kgo.Record{
+			Topic: "odd", Key: []byte(markup), Value: []byte(markup),
+			Headers: []kgo.RecordHeader{{Key: markup, Value: []byte(markup)}},
+		})
 	s.join(markup, kgo.ClientID(markup))
 	s.skiff("quota", "set", "client-id", markup, "producer_byte_rate=100000000")
 	open := s.client(kgo.TransactionalID(markup), kgo.TransactionTimeout(15*time.Minute))

@@ -57,7 +57,8 @@ func TestEverydayQuestionsAreAnsweredWithoutAMouse(t *testing.T) {
 	b.awaitText(".verdict", "Everything works")
 	b.await(`document.querySelector("#page.past")`)
 	harness.Eventually(t, patience, "a step forward shows the fault", func() error {
-		if shown := eval[string](b, `document.querySelector(".verdict").innerText`); !strings.Contains(shown, "Broker 4 is down") {
+		shown := eval[string](b, `document.querySelector(".verdict").innerText`)
+		if !strings.Contains(shown, "Broker 4 is down") {
 			b.step(kb.ArrowRight)
 			return fmt.Errorf("the page says %q", shown)
 		}

@@ -29,8 +29,10 @@ func Between(before, after *fsm.Image) []Move {
 	for topic := range after.Topics() {
 		for n, p := range topic.Partitions() {
 			old, existed := before.Partition(fsm.PartitionID{Topic: topic.ID(), Partition: n})
-			if from, to := without(old.Replicas, old.Removing), without(p.Replicas, p.Removing); existed && !slices.Equal(from, to) {
-				moves = append(moves, Move{Topic: topic.Name(), Partition: int(n), From: from, To: to, Offset: after.AppliedOffset()})
+			from, to := without(old.Replicas, old.Removing), without(p.Replicas, p.Removing)
+			if existed && !slices.Equal(from, to) {
+				moves = append(moves,
+					Move{Topic: topic.Name(), Partition: int(n), From: from, To: to, Offset: after.AppliedOffset()})
 			}
 		}
 	}

@@ -62,7 +62,8 @@ func startBalanced(t *testing.T, o harness.Options, topics []filled, brokers ...
 			turn := i % len(brokers)
 			placed[i] = slices.Concat(brokers[turn:], brokers[:turn])[:topic.replicas]
 		}
-		b.create(t, topic.name, topic.partitions, 0, placed, map[string]string{"min.insync.replicas": fmt.Sprint(topic.replicas - 1)})
+		b.create(t, topic.name, topic.partitions, 0, placed,
+			map[string]string{"min.insync.replicas": fmt.Sprint(topic.replicas - 1)})
 		b.fill(t, topic)
 	}
 	b.report.note("the topics are filled")
@@ -81,7 +82,8 @@ func (b *balanced) fill(t *testing.T, topic filled) {
 	p, err := records.NewProducer(records.ProducerOptions{
 		Seeds: b.BootstrapServers(), Topic: topic.name, Producer: filler, InFlight: 512, ValueBytes: fillBytes,
 		Client: []kgo.Opt{
-			kgo.RecordPartitioner(partitioner), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(256 << 10),
+			kgo.RecordPartitioner(partitioner), kgo.ProducerBatchCompression(kgo.NoCompression()),
+			kgo.ProducerBatchMaxBytes(256 << 10),
 			kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(200 * time.Millisecond),
 		},
 	})
@@ -199,7 +201,8 @@ func (b *balanced) spreadOn(img *fsm.Image, brokers []int32) error {
 				replicas[id]++
 			}
 		}
-		if err := errors.Join(err, CheckReplicas(topic.name, replicas), CheckReplicas(topic.name+" that are preferred leaders", leaders)); err != nil {
+		if err := errors.Join(err, CheckReplicas(topic.name, replicas),
+			CheckReplicas(topic.name+" that are preferred leaders", leaders)); err != nil {
 			return err
 		}
 	}
@@ -214,7 +217,8 @@ func (b *balanced) bytesOn(img *fsm.Image, brokers []int32) (map[int32]int64, er
 		dir := os.DirFS(filepath.Join(b.Dir(), b.BrokerNode(id), stray.PartitionsDir))
 		segments, err := fs.Glob(dir, "*/*.log")
 		if err != nil || len(segments) != img.NumReplicasOf(id) { // a replica that has left may still be there
-			return nil, errors.Join(err, fmt.Errorf("broker %d has %d segments for %d replicas", id, len(segments), img.NumReplicasOf(id)))
+			return nil, errors.Join(err,
+				fmt.Errorf("broker %d has %d segments for %d replicas", id, len(segments), img.NumReplicasOf(id)))
 		}
 		for _, name := range segments {
 			info, err := fs.Stat(dir, name)

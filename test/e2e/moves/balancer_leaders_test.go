@@ -27,7 +27,8 @@ func TestBalancerEvensOutTheLeadersOfEachTopic(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := startBalanced(t, harness.Options{Controllers: 1, Set: []string{"leader.imbalance.check.interval.seconds=1"}}, topics, 1, 2, 3)
+			b := startBalanced(t,
+				harness.Options{Controllers: 1, Set: []string{"leader.imbalance.check.interval.seconds=1"}}, topics, 1, 2, 3)
 			balance(t, b)
 			b.awaitLeaders(t, topics[:4], map[int32]int{1: 3, 2: 3, 3: 3, 4: 3})
 			b.skiff(t, "broker", "remove", "1")

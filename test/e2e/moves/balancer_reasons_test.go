@@ -22,7 +22,8 @@ func (b *balanced) checkMoves(t *testing.T, code string) {
 		t.Error(err)
 	}
 	var lines []Line
-	b.decode(t, &lines, "history", "--newest", "10000", "--until", fmt.Sprint(b.seen.image.Load().AppliedOffset()), "--timeout", "50s")
+	b.decode(t, &lines, "history", "--newest", "10000",
+		"--until", fmt.Sprint(b.seen.image.Load().AppliedOffset()), "--timeout", "50s")
 	codes := map[string]int{}
 	for _, m := range moves {
 		line, ok := lineOf(lines, m)

@@ -89,7 +89,9 @@ func TestBalancerReplacesADeadBroker(t *testing.T) {
 	if waited := time.Since(killed); waited < deadAfter {
 		t.Errorf("the first move began %v after the kill, want at least %v", waited, deadAfter)
 	}
-	b.await(t, "other brokers have all replicas of broker 2", func(img *fsm.Image) error { return errors.Join(b.inSync(img), empty(img, 2)) })
+	b.await(t, "other brokers have all replicas of broker 2", func(img *fsm.Image) error {
+		return errors.Join(b.inSync(img), empty(img, 2))
+	})
 	b.checkMoves(t, "balance_broker_dead")
 	b.show("doctor")
 	b.Restart("b2")
@@ -116,7 +118,8 @@ func TestBalancerRelievesAFullDisk(t *testing.T) {
 	b := startEven(t, harness.Options{Dir: dir, Controllers: 1, Set: []string{"log.stray.free.bytes.min=1"}})
 	used, capacity := spaceOf(t, disks["b1"])
 	other := filepath.Join(disks["b1"].Path(), "other")
-	if output, err := exec.Command("fallocate", "--length", fmt.Sprint(capacity*85/100-used), other).CombinedOutput(); err != nil {
+	output, err := exec.Command("fallocate", "--length", fmt.Sprint(capacity*85/100-used), other).CombinedOutput()
+	if err != nil {
 		t.Fatalf("%v: %s", err, output)
 	}
 	b.awaitMove(t)
@@ -171,7 +174,8 @@ func TestBalancerRemovesABrokerDespiteAFailover(t *testing.T) {
 	b.show("broker", "remove", "4", "--dry-run")
 	b.AwaitAgreement(patience)
 	if img := b.seen.image.Load(); img.Removing(4) || len(dry.Plan.Moves) < img.NumReplicasOf(4) {
-		t.Errorf("the dry run began the removal, or lists only %d moves for %d replicas", len(dry.Plan.Moves), img.NumReplicasOf(4))
+		t.Errorf("the dry run began the removal, or lists only %d moves for %d replicas",
+			len(dry.Plan.Moves), img.NumReplicasOf(4))
 	}
 	ended := make(chan error, 1)
 	go func() {
@@ -197,7 +201,8 @@ func TestBalancerRemovesABrokerDespiteAFailover(t *testing.T) {
 	if output := b.skiff(t, "broker", "remove", "4"); !strings.Contains(output, "nothing to do") {
 		t.Errorf("the repeated command prints %q", output)
 	}
-	if _, err := b.Skiff("broker", "remove", "3"); err == nil || !strings.Contains(err.Error(), "broker 3 cannot be emptied") {
+	if _, err := b.Skiff("broker", "remove", "3"); err == nil ||
+		!strings.Contains(err.Error(), "broker 3 cannot be emptied") {
 		t.Errorf("removing one of three brokers with three replicas: %v", err)
 	}
 	b.awaitEven(t, 1, 2, 3)

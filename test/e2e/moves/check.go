@@ -139,7 +139,8 @@ func (v *Result) change(l Line) (was, is leadership, err error) {
 		return was, is, err
 	}
 	if l.Before != "" && was.leader != is.leader && is.epoch != was.epoch+1 {
-		err = fmt.Errorf("leader %d in leader epoch %d follows leader %d in epoch %d: the history omits the leaders in between", is.leader, is.epoch, was.leader, was.epoch)
+		err = fmt.Errorf("leader %d in leader epoch %d follows leader %d in epoch %d: the history omits the leaders in between",
+			is.leader, is.epoch, was.leader, was.epoch)
 	}
 	return was, is, err
 }
@@ -159,6 +160,7 @@ func (v *Result) without(i Interval, to time.Time, failover time.Duration) {
 	i.To = to
 	v.Leaderless = append(v.Leaderless, i)
 	if i.Length() > failover {
-		v.found(Leaderless, "%s for %v from %s, at most %v", i.Partition, i.Length(), i.From.Format(time.RFC3339Nano), failover)
+		v.found(Leaderless, "%s for %v from %s, at most %v",
+			i.Partition, i.Length(), i.From.Format(time.RFC3339Nano), failover)
 	}
 }

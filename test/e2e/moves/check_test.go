@@ -24,7 +24,8 @@ func told() []Line {
 	var lines []Line
 	for i := range reasons {
 		lines = append(lines, Line{
-			Time: at(i * 1000), MetadataOffset: int64(10 * (i + 1)), Kind: "partition", Subject: "t-0", Before: states[i], After: states[i+1],
+			Time: at(i * 1000), MetadataOffset: int64(10 * (i + 1)),
+			Kind: "partition", Subject: "t-0", Before: states[i], After: states[i+1],
 			ReasonCode: reasons[i], Reason: strings.ReplaceAll(reasons[i], "_", " "), Request: requests[i],
 		})
 	}
@@ -45,7 +46,8 @@ func kinds(violations []records.Violation) []records.Kind {
 
 func TestATrueHistoryIsAccepted(t *testing.T) {
 	v := CheckHistory(told(), knownOf(told()))
-	if len(v.Violations) > 0 || v.LeaderChanges != 2 || v.Moved != 1 || v.Longest() != 0 || v.ByCause["controlled_shutdown"] != 1 {
+	if len(v.Violations) > 0 || v.LeaderChanges != 2 || v.Moved != 1 ||
+		v.Longest() != 0 || v.ByCause["controlled_shutdown"] != 1 {
 		t.Errorf("%+v", v)
 	}
 }
@@ -72,7 +74,9 @@ func TestDoctoredHistoriesAreFound(t *testing.T) {
 		}, func(k *Known) { k.End = told()[3].Time.Add(time.Second) }, []records.Kind{Leaderless}},
 		{"a line is missing", func(l []Line) []Line { return slices.Delete(l, 2, 3) }, nil, []records.Kind{Untold}},
 		{"the first line is missing", func(l []Line) []Line { return l[1:] }, nil, []records.Kind{Untold}},
-		{"the last line is missing", func(l []Line) []Line { return l[:3] }, func(k *Known) { k.States["t-0"] = told()[3].After }, []records.Kind{Untold}},
+		{"the last line is missing", func(l []Line) []Line { return l[:3] }, func(k *Known) {
+			k.States["t-0"] = told()[3].After
+		}, []records.Kind{Untold}},
 		{"leaders in between", func(l []Line) []Line {
 			l[3].After = state(1, 4, 5, "[2 3 1]")
 			return l
@@ -81,7 +85,9 @@ func TestDoctoredHistoriesAreFound(t *testing.T) {
 			l[1].Reason, l[1].ReasonCode, l[1].Request = "", "", ""
 			return l
 		}, nil, []records.Kind{Causeless}},
-		{"a partition without a history", func(l []Line) []Line { return l }, func(k *Known) { k.States["t-1"] = told()[0].After }, []records.Kind{Untold}},
+		{"a partition without a history", func(l []Line) []Line { return l }, func(k *Known) {
+			k.States["t-1"] = told()[0].After
+		}, []records.Kind{Untold}},
 	} {
 		lines := c.doctor(told())
 		known := knownOf(lines)
@@ -98,7 +104,8 @@ func TestAShortTimeWithoutALeaderIsMeasured(t *testing.T) {
 	lines := told()[:2]
 	lines[1].After = state(noLeader, 1, 1, "[1]")
 	back := lines[1]
-	back.Before, back.After, back.Time, back.MetadataOffset = lines[1].After, state(1, 2, 2, "[1]"), lines[1].Time.Add(1200*time.Millisecond), 30
+	back.Before, back.After, back.Time, back.MetadataOffset = lines[1].After, state(1, 2, 2,
+		"[1]"), lines[1].Time.Add(1200*time.Millisecond), 30
 	lines = append(lines, back)
 	v := CheckHistory(lines, knownOf(lines))
 	if len(v.Violations) > 0 || v.Longest() != 1200*time.Millisecond || len(v.Leaderless) != 1 {

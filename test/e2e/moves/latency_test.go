@@ -28,7 +28,8 @@ func TestProduceLatencyDuringMoves(t *testing.T) {
 	}
 	const baseline = 8 * time.Second
 	topic := filled{"orders", 24, 3, 640 << 20}
-	b := startBalanced(t, harness.Options{Controllers: 1, Set: []string{"leader.imbalance.check.interval.seconds=1"}}, []filled{topic}, 1, 2, 3)
+	b := startBalanced(t, harness.Options{Controllers: 1, Set: []string{"leader.imbalance.check.interval.seconds=1"}},
+		[]filled{topic}, 1, 2, 3)
 	if *copyRate > 0 {
 		b.set(t, fmt.Sprint("reassignment.max.bytes.per.second=", *copyRate))
 	}
@@ -58,7 +59,8 @@ func TestProduceLatencyDuringMoves(t *testing.T) {
 	b.report.note("during: %+v", during)
 	b.report.note("after:  %+v", after)
 	b.report.note("p99 during %.1f s with %d moves is %.2f times that before, and %.2f times that after",
-		ended.Sub(began).Seconds(), len(b.seen.moves()), float64(during.p99)/float64(before.p99), float64(during.p99)/float64(after.p99))
+		ended.Sub(began).Seconds(), len(b.seen.moves()),
+		float64(during.p99)/float64(before.p99), float64(during.p99)/float64(after.p99))
 }
 
 // probe sends a record each millisecond without waiting for the last, so that a pause counts for every record in it.
@@ -86,14 +88,15 @@ func startProbe(t *testing.T, seeds []string, topic filled) *probe {
 		tick := time.Tick(time.Millisecond)
 		for n := 0; t.Context().Err() == nil; n++ {
 			sent := <-tick
-			client.Produce(t.Context(), &kgo.Record{Partition: int32(n % topic.partitions), Value: value}, func(_ *kgo.Record, err error) {
-				if err != nil && t.Context().Err() == nil {
-					t.Errorf("produce: %v", err)
-				}
-				p.mu.Lock()
-				defer p.mu.Unlock()
-				p.samples = append(p.samples, sample{sent, time.Since(sent)})
-			})
+			client.Produce(t.Context(),
+				&kgo.Record{Partition: int32(n % topic.partitions), Value: value}, func(_ *kgo.Record, err error) {
+					if err != nil && t.Context().Err() == nil {
+						t.Errorf("produce: %v", err)
+					}
+					p.mu.Lock()
+					defer p.mu.Unlock()
+					p.samples = append(p.samples, sample{sent, time.Since(sent)})
+				})
 		}
 	})
 	return p

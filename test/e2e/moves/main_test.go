@@ -33,7 +33,8 @@ const (
 	patience = 2 * time.Minute
 	// evenWithin is how long leaders may stay unbalanced after the last restart.
 	evenWithin = 60 * time.Second
-	// failover is the longest time that a partition may be without a leader: a session of 2 s, its expiry, and an election.
+	// failover is the longest time that a partition may be without a leader: a session of 2 s, its expiry, and an
+	// election.
 	failover = 5 * time.Second
 )
 
@@ -52,7 +53,10 @@ func sizes() size {
 	if *full {
 		return size{brokers: 6, rolled: 300, moved: 100, movedReplicas: 3, leave: []int32{1, 2, 3}, perSecond: 1000}
 	}
-	return size{brokers: 3, rolled: 30, moved: 10, movedReplicas: 2, leave: []int32{1}, perSecond: 200, set: []string{"leader.imbalance.check.interval.seconds=1"}}
+	return size{
+		brokers: 3, rolled: 30, moved: 10, movedReplicas: 2, leave: []int32{1},
+		perSecond: 200, set: []string{"leader.imbalance.check.interval.seconds=1"},
+	}
 }
 
 // Under load, every node is restarted, and then a target broker of a reassignment dies. The history must show every
@@ -99,7 +103,8 @@ func (m *moves) create(t *testing.T, name string, partitions int, replicas int16
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, int32(partitions), replicas
 	for i, on := range placed {
 		topic.NumPartitions, topic.ReplicationFactor = -1, -1
-		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: on})
+		topic.ReplicaAssignment = append(topic.ReplicaAssignment,
+			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: on})
 	}
 	for key, value := range configs {
 		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
@@ -170,7 +175,8 @@ func (m *moves) checkHistory(t *testing.T, topic string) {
 		known.States[nameOf(topic, i)] = p.String()
 	}
 	until := fmt.Sprint(img.AppliedOffset()) // the controller may still be moving leaders to their preferred replicas
-	lines, err := ReadLines(m.skiff(t, "history", topic, "--until", until, "--newest", "10000", "--timeout", "50s", "-o", "json"))
+	lines, err := ReadLines(m.skiff(t, "history", topic, "--until", until,
+		"--newest", "10000", "--timeout", "50s", "-o", "json"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +187,8 @@ func (m *moves) checkHistory(t *testing.T, topic string) {
 	if v.LeaderChanges == 0 {
 		t.Errorf("no leader of %s moved, so the test proves nothing", topic)
 	}
-	m.report.note("%s: %d lines of history; %d of %d partitions had another leader, %d changes of leader: %v", topic, len(lines), v.Moved, v.Partitions, v.LeaderChanges, v.ByCause)
+	m.report.note("%s: %d lines of history; %d of %d partitions had another leader, %d changes of leader: %v",
+		topic, len(lines), v.Moved, v.Partitions, v.LeaderChanges, v.ByCause)
 	m.report.note("%s: %d times without a leader, the longest %v", topic, len(v.Leaderless), v.Longest())
 }
 

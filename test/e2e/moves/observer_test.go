@@ -86,7 +86,8 @@ func (o *observer) fold(e *controllerv1.EntryApplied) error {
 	if err != nil {
 		return err
 	}
-	r := fsm.Follow(o.image.Load(), fsm.Entry{Envelope: envelope, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()})
+	r := fsm.Follow(o.image.Load(),
+		fsm.Entry{Envelope: envelope, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()})
 	if r.Mismatch != nil {
 		return r.Mismatch
 	}

@@ -28,7 +28,8 @@ type plannedMove struct {
 // the moves. The others must complete when the broker returns.
 func reassignment(t *testing.T, m *moves) {
 	s := &stuck{moves: m, destination: fmt.Sprint("b", m.size.brokers), before: m.place()}
-	m.create(t, movedTopic, m.size.moved, 0, s.before, map[string]string{"min.insync.replicas": fmt.Sprint(m.size.movedReplicas - 1)})
+	m.create(t, movedTopic, m.size.moved, 0, s.before,
+		map[string]string{"min.insync.replicas": fmt.Sprint(m.size.movedReplicas - 1)})
 	work := harness.StartLoad(t, m.BootstrapServers(), movedTopic, m.size.moved, m.size.perSecond)
 	s.plan(t)
 	s.offsetBefore = m.seen.image.Load().AppliedOffset()
@@ -90,7 +91,8 @@ func (s *stuck) plan(t *testing.T) {
 	}
 	for _, p := range list {
 		s.target[p.Partition] = p.To
-		if slices.ContainsFunc(p.To, func(id int32) bool { return slices.Contains(s.size.leave, id) }) || !distinct(p.To, racks) {
+		if slices.ContainsFunc(p.To, func(id int32) bool { return slices.Contains(s.size.leave, id) }) ||
+			!distinct(p.To, racks) {
 			t.Errorf("partition %d is planned on %v; want different racks and no broker of %v", p.Partition, p.To, s.size.leave)
 		}
 	}
@@ -216,10 +218,12 @@ func (s *stuck) explained(t *testing.T) {
 	}
 	for _, args := range [][]string{nil, {"--as-of", fmt.Sprint(s.offsetStuck)}} {
 		e = s.explain(t, args...)
-		if !contains(e.Because, "its replicas are being reassigned") || !slices.ContainsFunc(e.Because, func(line string) bool { return s.blames(line, dead) }) {
+		if !contains(e.Because, "its replicas are being reassigned") ||
+			!slices.ContainsFunc(e.Because, func(line string) bool { return s.blames(line, dead) }) {
 			t.Errorf("%v: because %q", args, e.Because)
 		}
-		if !contains(e.Needs, fmt.Sprintf("broker %d must come back", dead)) || !contains(e.Needs, "skiff reassign cancel "+nameOf(movedTopic, 0)) {
+		if !contains(e.Needs, fmt.Sprintf("broker %d must come back", dead)) ||
+			!contains(e.Needs, "skiff reassign cancel "+nameOf(movedTopic, 0)) {
 			t.Errorf("%v: needs %q", args, e.Needs)
 		}
 	}

@@ -38,7 +38,8 @@ func (r *report) write(t *testing.T, path string) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Everything moves, %s: %s\n\n", r.began.UTC().Format("2006-01-02 15:04"), conclusion)
 	fmt.Fprintf(&b, "`make long SUITE=moves`, %d CPUs. ", runtime.NumCPU())
-	fmt.Fprintf(&b, "%d partitions with 3 replicas on %d brokers in 3 racks, and %d that are reassigned.\n\n", sizes().rolled, sizes().brokers, sizes().moved)
+	fmt.Fprintf(&b, "%d partitions with 3 replicas on %d brokers in 3 racks, and %d that are reassigned.\n\n",
+		sizes().rolled, sizes().brokers, sizes().moved)
 	fmt.Fprintf(&b, "```\n%s\n```\n", strings.Join(r.lines, "\n"))
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err

@@ -53,7 +53,8 @@ func (m *moves) spread(img *fsm.Image, topic string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	words := fmt.Sprintf("brokers %v (%.0f %% from even), racks %v (%.0f %%)", byBroker, farthest(byBroker), byRack, farthest(byRack))
+	words := fmt.Sprintf("brokers %v (%.0f %% from even), racks %v (%.0f %%)",
+		byBroker, farthest(byBroker), byRack, farthest(byRack))
 	if v := slices.Concat(CheckSpread("broker", byBroker), CheckSpread("rack", byRack)); len(v) > 0 {
 		return words, fmt.Errorf("%v", v)
 	}

@@ -21,7 +21,8 @@ func CheckSpread(what string, leaders map[string]int) []records.Violation {
 		// |n - sum/len| > tolerance/100 * sum/len, without fractions.
 		off := leaders[name]*len(leaders) - sum
 		if max(off, -off)*100 > tolerance*sum {
-			v.found(Uneven, "%s %s has %d of %d leaders; an even share is %.1f", what, name, leaders[name], sum, float64(sum)/float64(len(leaders)))
+			v.found(Uneven, "%s %s has %d of %d leaders; an even share is %.1f",
+				what, name, leaders[name], sum, float64(sum)/float64(len(leaders)))
 		}
 	}
 	return v.Violations

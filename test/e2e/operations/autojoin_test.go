@@ -14,7 +14,8 @@ var joinLimit = flag.Duration("join-limit", 0, "time within which a wiped node m
 // The empty node has no cluster id yet, so only its certificate identifies it. A node is ready only when it votes.
 func TestWipedControllerJoinsByItselfOverTLS(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Secure: true, Brokers: 1, Set: []string{"controller.quorum.auto.join.enable=true"}})
+	c := harness.Start(t,
+		harness.Options{Secure: true, Brokers: 1, Set: []string{"controller.quorum.auto.join.enable=true"}})
 	name := c.ActiveController()
 	c.Kill(name)
 	if err := os.RemoveAll(c.Node(name).Data); err != nil {

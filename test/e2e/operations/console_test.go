@@ -45,11 +45,13 @@ func TestUpEndsWithTheAddressOfAConsoleThatOutlivesTheNodes(t *testing.T) {
 		return nil
 	})
 	awaitPage(t, c.Console()+"/access", http.StatusOK, "Security is off.")
-	if _, err := c.Skiff("console", "--listen", "127.0.0.1:0", "--auth-sasl", "PLAIN"); err == nil || !strings.Contains(err.Error(), "cannot check passwords") {
+	_, err := c.Skiff("console", "--listen", "127.0.0.1:0", "--auth-sasl", "PLAIN")
+	if err == nil || !strings.Contains(err.Error(), "cannot check passwords") {
 		t.Errorf("a login against a cluster without users: %v", err)
 	}
 	c.Kill("b1")
-	awaitPage(t, c.Console(), http.StatusOK, strings.Join([]string{"skiff", "node", "restart", "b1", "--data", c.Dir()}, "</span> <span>"))
+	awaitPage(t, c.Console(), http.StatusOK,
+		strings.Join([]string{"skiff", "node", "restart", "b1", "--data", c.Dir()}, "</span> <span>"))
 	c.Kill("c1")
 	awaitPage(t, c.Console(), http.StatusOK, "The cluster has been unreachable")
 }
@@ -94,7 +96,8 @@ func TestOneVariableStartsTheConsoleOfAContainer(t *testing.T) {
 	s := newSite(t)
 	const password = "a-password-for-the-console"
 	// The second variable only keeps the test on loopback.
-	s.launchContainer("c1", 101, []string{"controller", "broker"}, "SKIFF_CONSOLE_PASSWORD="+password, "SKIFF_CONSOLE_LISTEN="+s.address("console"))
+	s.launchContainer("c1", 101, []string{"controller", "broker"},
+		"SKIFF_CONSOLE_PASSWORD="+password, "SKIFF_CONSOLE_LISTEN="+s.address("console"))
 	s.awaitLog("c1", "container ready")
 	skiff := func(stdin string, args ...string) {
 		t.Helper()

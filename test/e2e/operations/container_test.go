@@ -40,7 +40,8 @@ func (s *site) launchContainer(name string, id int32, roles []string, env ...str
 	cmd := exec.Command(harness.Binary(s.t), "container")
 	cmd.Env = []string{
 		fmt.Sprint("KAFKA_NODE_ID=", id), "KAFKA_PROCESS_ROLES=" + strings.Join(roles, ","), "KAFKA_LOG_DIRS=" + m.data,
-		"KAFKA_LISTENERS=" + strings.Join(listeners, ","), "KAFKA_CONTROLLER_QUORUM_VOTERS=101@" + s.address("c1"), "SKIFF_ADMIN_LISTENERS=" + strings.Join(admin, ","),
+		"KAFKA_LISTENERS=" + strings.Join(listeners, ","), "KAFKA_CONTROLLER_QUORUM_VOTERS=101@" + s.address("c1"),
+		"SKIFF_ADMIN_LISTENERS=" + strings.Join(admin, ","),
 	}
 	cmd.Env = append(cmd.Env, env...)
 	s.machines[name] = m
@@ -99,9 +100,11 @@ func TestRollingRestartOfContainersWithoutVolumes(t *testing.T) {
 	}
 	t.Parallel()
 	s := newSite(t)
-	voters := fmt.Sprintf("KAFKA_CONTROLLER_QUORUM_VOTERS=101@%s,102@%s,103@%s", s.address("c1"), s.address("c2"), s.address("c3"))
+	voters := fmt.Sprintf("KAFKA_CONTROLLER_QUORUM_VOTERS=101@%s,102@%s,103@%s",
+		s.address("c1"), s.address("c2"), s.address("c3"))
 	start := func(n int32) {
-		s.launchContainer(fmt.Sprint("c", n), 100+n, []string{"controller", "broker"}, voters, "CLUSTER_ID=my_test_cluster", "SKIFF_INITIAL_USERS=SCRAM-SHA-512 ann secret")
+		s.launchContainer(fmt.Sprint("c", n), 100+n, []string{"controller", "broker"}, voters,
+			"CLUSTER_ID=my_test_cluster", "SKIFF_INITIAL_USERS=SCRAM-SHA-512 ann secret")
 	}
 	for n := range int32(3) {
 		start(n + 1)
@@ -121,7 +124,9 @@ func TestRollingRestartOfContainersWithoutVolumes(t *testing.T) {
 			return conn.Close()
 		})
 		st, err := s.status(name)
-		if !slices.ContainsFunc(st.GetVoters(), func(v *quorumv1.Voter) bool { return bytes.Equal(v.GetDirectoryId(), st.GetDirectoryId()) }) {
+		if !slices.ContainsFunc(st.GetVoters(), func(v *quorumv1.Voter) bool {
+			return bytes.Equal(v.GetDirectoryId(), st.GetDirectoryId())
+		}) {
 			t.Fatalf("the probe of %s passed before its quorum node was a voter: %s, %v", name, st.GetNotReadyReason(), err)
 		}
 		s.awaitLog(name, "SCRAM user exists") // so the metadata has survived

@@ -55,7 +55,8 @@ func TestABrokerThatDeniesARestoredQuorumCanBeAdopted(t *testing.T) {
 	restartWithFiles(t, c, "c1", files)
 	restore := []string{"snapshot", "restore", "--replace", "--yes-go-back", "--voters", voterList(c, []string{"c1"})}
 	awaitPrinted(t, c, "covers the certificate of node 101", append(restore, after)...)
-	awaitPrinted(t, c, "`skiff pki deny skiff://local/controller/101 --except NEW_CERTIFICATE_FILE`", append(restore, before)...)
+	awaitPrinted(t, c, "`skiff pki deny skiff://local/controller/101 --except NEW_CERTIFICATE_FILE`",
+		append(restore, before)...)
 	harness.Eventually(t, patience, "the broker logs the way out", func() error {
 		log, err := os.ReadFile(c.Node("b1").Log)
 		if err == nil && !strings.Contains(string(log), "if a restore has removed it from that list") {
@@ -73,7 +74,10 @@ func TestABrokerThatDeniesARestoredQuorumCanBeAdopted(t *testing.T) {
 
 func TestDoctorNamesTheCertificateThatKeepsABrokerOut(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1, Secure: true, Set: []string{"broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=200"}})
+	c := harness.Start(t,
+		harness.Options{Controllers: 1, Brokers: 1, Secure: true, Set: []string{
+			"broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=200",
+		}})
 	holder := pki.Broker(1, "127.0.0.1", "localhost")
 	keystore, foreign := keystoreOf(c, pkitest.New(t), holder)
 	certificate, err := pki.ReadCertificate(keystore)

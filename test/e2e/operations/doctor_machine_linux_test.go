@@ -16,7 +16,8 @@ import (
 
 // Skiff implements toolRunner.
 func (s *site) Skiff(args ...string) (string, error) {
-	out, err := exec.Command(harness.Binary(s.t), append(args, "--controllers", strings.Join(s.addressesOf(s.bootstrap), ","))...).Output()
+	out, err := exec.Command(harness.Binary(s.t),
+		append(args, "--controllers", strings.Join(s.addressesOf(s.bootstrap), ","))...).Output()
 	return string(out), err
 }
 
@@ -52,7 +53,8 @@ func TestDoctorFindsAFullDisk(t *testing.T) {
 	data := filepath.Join(o.dir, "c3")
 	o.must(os.Mkdir(data, 0o700))
 	o.commands = map[string][]string{"c3": {
-		"unshare", "--mount", "--propagation", "private", "sh", "-c", `mount -t tmpfs -o size=128m,mode=700 skiff-disk "$0" && exec "$@"`, data, harness.Binary(t),
+		"unshare", "--mount", "--propagation", "private", "sh", "-c",
+		`mount -t tmpfs -o size=128m,mode=700 skiff-disk "$0" && exec "$@"`, data, harness.Binary(t),
 	}}
 	o.initQuorum("")
 	awaitCause(t, o, "", "")

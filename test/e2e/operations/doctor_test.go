@@ -35,7 +35,8 @@ func awaitCause(t *testing.T, c toolRunner, kind, text string) {
 		}
 		out, err := c.Skiff("doctor", "-o", "json")
 		stopped, failed := errors.AsType[*exec.ExitError](err)
-		if json.Unmarshal([]byte(out), &report) != nil || failed == report.Healthy || failed && stopped.ExitCode() != exit.CodeUnhealthy {
+		if json.Unmarshal([]byte(out), &report) != nil || failed == report.Healthy ||
+			failed && stopped.ExitCode() != exit.CodeUnhealthy {
 			t.Fatalf("%v: %s", err, out)
 		}
 		if report.Healthy && kind == "" {
@@ -84,7 +85,8 @@ func awaitStaying(t *testing.T, c *harness.Cluster, name string) {
 	}
 }
 
-// serveExpired takes the place of a node whose certificate has expired while it ran. A node does not start with one on the quorum port.
+// serveExpired takes the place of a node whose certificate has expired while it ran.
+// A node does not start with one on the quorum port.
 func serveExpired(t *testing.T, c *harness.Cluster, holder pki.Holder, address string) io.Closer {
 	pair := c.CA().Issue(holder, pkitest.Expired)
 	certificate, err := tls.X509KeyPair(pair.CertPEM, pair.KeyPEM)
@@ -122,7 +124,8 @@ func TestDoctorOnASecureCluster(t *testing.T) {
 	holder, foreign, files := pki.Controller(103, "127.0.0.1"), pkitest.New(t), c.Secrets().PKI()
 	pair := foreign.Issue(holder)
 	undo := restartWithFiles(t, c, "c3", map[string][]byte{
-		files.Path(holder.Name, pki.KeystoreFile): slices.Concat(pair.KeyPEM, pair.CertPEM), files.Path(holder.Name, pki.CAFile): foreign.CertPEM,
+		files.Path(holder.Name, pki.KeystoreFile): slices.Concat(pair.KeyPEM,
+			pair.CertPEM), files.Path(holder.Name, pki.CAFile): foreign.CertPEM,
 	})
 	awaitCause(t, c, "certificate", "give node 103 a certificate of the cluster's CA")
 	undo()

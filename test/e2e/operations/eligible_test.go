@@ -11,8 +11,8 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-// The cluster gets its min.insync.replicas before the first broker registers. Later the last ISR member loses its log in
-// a power failure, and returns first. It must not lead, because the followers would truncate their complete logs.
+// The cluster gets its min.insync.replicas before the first broker registers. Later the last ISR member loses its log
+// in a power failure, and returns first. It must not lead, because the followers would truncate their complete logs.
 func TestCompleteLogsWinInAClusterThatWasConfiguredBeforeItsBrokers(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

@@ -159,9 +159,11 @@ func TestRollingUpgradeOfASecureCluster(t *testing.T) {
 	c.forwardThroughEachBroker("raised")
 }
 
-// forwardThroughEachBroker creates a topic and an ACL through each of two brokers, and replicates a record of that topic.
+// forwardThroughEachBroker creates a topic and an ACL through each of two brokers, and replicates a record of that
+// topic.
 func (c *mixedCluster) forwardThroughEachBroker(prefix string) {
-	cl, err := kgo.NewClient(append(c.KafkaOptions(), kgo.SeedBrokers(c.BootstrapServers()...), kgo.MetadataMinAge(50*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
+	cl, err := kgo.NewClient(append(c.KafkaOptions(), kgo.SeedBrokers(c.BootstrapServers()...),
+		kgo.MetadataMinAge(50*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -172,7 +174,9 @@ func (c *mixedCluster) forwardThroughEachBroker(prefix string) {
 	for id := 1; id <= 2; id++ {
 		name, broker := fmt.Sprint(prefix, "-through-", id), cl.Broker(id)
 		topics, err := (&kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{{
-			Topic: name, NumPartitions: 1, ReplicationFactor: 2, Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: new("2")}},
+			Topic: name, NumPartitions: 1, ReplicationFactor: 2, Configs: []kmsg.CreateTopicsRequestTopicConfig{
+				{Name: "min.insync.replicas", Value: new("2")},
+			},
 		}}}).RequestWith(ctx, broker)
 		if err != nil || topics.Topics[0].ErrorCode != 0 {
 			c.t.Fatalf("create topic %s: %+v, %v", name, topics, err)

@@ -23,7 +23,8 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-var kafkaTools = flag.String("kafka-tools", harness.InstalledClients("java"), "directory with the jars of Kafka's tools")
+var kafkaTools = flag.String("kafka-tools", harness.InstalledClients("java"),
+	"directory with the jars of Kafka's tools")
 
 // kafkaToolSection needs Java. Without -kafka-tools, a Go client sends the same requests.
 const kafkaToolSection = "Use Kafka's quorum tool"
@@ -54,7 +55,8 @@ func TestOperationsPage(t *testing.T) {
 				return repeated
 			}
 			for _, c := range alwaysRepeated(run) {
-				t.Errorf("a command failed at its first attempt on %d clusters; correct it, or add a wait to the page: %s", scenarioRunsMax, c)
+				t.Errorf("a command failed at its first attempt on %d clusters; correct it, or add a wait to the page: %s",
+					scenarioRunsMax, c)
 			}
 		})
 	}
@@ -215,7 +217,8 @@ func (o *operator) splitQuorum() {
 	o.start("c3")
 	o.run("skiff quorum recover --voters 101@new1.example:9093 --lost 102,103 --confirm")
 	o.awaitVoters("c1")
-	o.awaitTwoQuorums("new1", `two quorums: node 10[23] at \S+ controls lineage 1/\S+ and node 101 at \S+ controls lineage 2/`)
+	o.awaitTwoQuorums("new1",
+		`two quorums: node 10[23] at \S+ controls lineage 1/\S+ and node 101 at \S+ controls lineage 2/`)
 
 	o.awaitEstablished("new2", "new3")
 	o.signal("c1", syscall.SIGTERM)
@@ -231,7 +234,8 @@ func (o *operator) splitQuorum() {
 func (o *operator) awaitTwoQuorums(recoveredHost, pattern string) {
 	both := regexp.MustCompile(pattern)
 	harness.Eventually(o.t, patience, "doctor names both quorums", func() error {
-		out := o.run("skiff doctor -o json --controllers " + recoveredHost + ".example:9093,new2.example:9093,new3.example:9093 # exit code 10")
+		out := o.run("skiff doctor -o json --controllers " + recoveredHost +
+			".example:9093,new2.example:9093,new3.example:9093 # exit code 10")
 		if !both.MatchString(out) {
 			return fmt.Errorf("it reports %s", out)
 		}
@@ -250,7 +254,9 @@ func (o *operator) moveQuorum() {
 func (o *operator) joinAndMove() {
 	o.quorumSettings = []string{"controller.quorum.auto.join.enable=true", "refusal.stay=true"}
 	o.addQuorum()
-	o.expect(o.run("skiff quorum apply --no-init --voters 101@c1.example:9093,102@c2.example:9093,103@c3.example:9093 # exit code 78"), "--no-init forbids")
+	o.expect(o.run(
+		"skiff quorum apply --no-init --voters 101@c1.example:9093,102@c2.example:9093,103@c3.example:9093 # exit code 78"),
+		"--no-init forbids")
 	o.follow(manifestsChapter)
 	o.awaitVoters("c1", "c2", "c3")
 	o.loseDisk("c2")
@@ -288,9 +294,12 @@ func (o *operator) useKafkaTool(directory fsm.UUID) {
 	o.must(os.Link(o.machines["c4"].config, filepath.Join(o.dir, "controller.properties")))
 	endpoint := "CONTROLLER://" + o.address("c4")
 	o.open(kafkaToolSection)
-	o.expect(o.runThrough("add-controller"), fmt.Sprintf("Added controller 104 with directory id %s and endpoints: %s", directory, endpoint))
+	o.expect(o.runThrough("add-controller"),
+		fmt.Sprintf("Added controller 104 with directory id %s and endpoints: %s", directory, endpoint))
 	o.awaitVoters("c1", "c2", "c3", "c4")
-	o.expect(o.runThrough("--status"), fmt.Sprintf(`CurrentVoters: .*{"id": 104, "directoryId": "%s", "endpoints": \["%s"\]}.*\nCurrentObservers: +\[{"id": 1,`, directory, endpoint))
+	o.expect(o.runThrough("--status"),
+		fmt.Sprintf(`CurrentVoters: .*{"id": 104, "directoryId": "%s", "endpoints": \["%s"\]}.*\nCurrentObservers: +\[{"id": 1,`,
+			directory, endpoint))
 	o.expect(o.runThrough("--replication"), fmt.Sprintf(`104\s+%s\s.*(Follower|Leader)`, directory))
 	o.expect(o.runThrough("remove-controller"), "Removed +KRaft controller 104")
 	o.runRest()
@@ -304,7 +313,10 @@ func (o *operator) useKafkaClient(directory fsm.UUID) {
 	listener := kmsg.AddRaftVoterRequestListener{Name: "CONTROLLER", Host: "127.0.0.1"}
 	_, err = fmt.Sscanf(o.address("c4"), "127.0.0.1:%d", &listener.Port)
 	o.must(err)
-	add := &kmsg.AddRaftVoterRequest{VoterID: 104, VoterDirectoryID: directory, TimeoutMillis: 30_000, Listeners: []kmsg.AddRaftVoterRequestListener{listener}}
+	add := &kmsg.AddRaftVoterRequest{
+		VoterID: 104, VoterDirectoryID: directory, TimeoutMillis: 30_000,
+		Listeners: []kmsg.AddRaftVoterRequestListener{listener},
+	}
 	harness.Eventually(o.t, patience, "DUPLICATE_VOTER", func() error {
 		resp, err := add.RequestWith(o.t.Context(), cl.SeedBrokers()[0])
 		if err == nil && resp.ErrorCode != kerr.DuplicateVoter.Code {

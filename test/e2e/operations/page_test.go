@@ -69,7 +69,8 @@ func (p page) missed(except ...string) []string {
 }
 
 func TestPageReportsACommandThatDidNotRun(t *testing.T) {
-	p := newPage(harness.ParseBlocks("f", "## A\n```sh\ntrue\necho later\n```\n```text\noutput\n```\n## B\n  ```\n  echo never\n  ```\n"))
+	p := newPage(harness.ParseBlocks("f",
+		"## A\n```sh\ntrue\necho later\n```\n```text\noutput\n```\n## B\n  ```\n  echo never\n  ```\n"))
 	o := &operator{site: newSite(t), page: p}
 	o.open("A")
 	o.runThrough("true")
@@ -81,9 +82,9 @@ func TestPageReportsACommandThatDidNotRun(t *testing.T) {
 // scenarioRunsMax is how often a command must fail at its first attempt to fail the test.
 const scenarioRunsMax = 3
 
-// alwaysRepeated returns the commands of the page that an operator would have to repeat. scenario runs on a new cluster,
-// and returns the commands that failed at their first attempt. An election on a busy machine can cause that once, so
-// only a command that fails in every run counts. A scenario without such a command runs only once.
+// alwaysRepeated returns the commands of the page that an operator would have to repeat. scenario runs on a new
+// cluster, and returns the commands that failed at their first attempt. An election on a busy machine can cause that
+// once, so only a command that fails in every run counts. A scenario without such a command runs only once.
 func alwaysRepeated(scenario func() page) page {
 	always := scenario()
 	for runs := 1; runs < scenarioRunsMax && len(always) > 0; runs++ {
@@ -95,7 +96,8 @@ func alwaysRepeated(scenario func() page) page {
 
 func TestPageReportsACommandThatMustBeRepeated(t *testing.T) {
 	t.Parallel()
-	p := newPage(harness.ParseBlocks("f", fmt.Sprintf("## A\n```sh\ntrue\n! mkdir %s/once\n! mkdir in-every-run\n```\n", t.TempDir())))
+	p := newPage(harness.ParseBlocks("f", fmt.Sprintf("## A\n```sh\ntrue\n! mkdir %s/once\n! mkdir in-every-run\n```\n",
+		t.TempDir())))
 	got := alwaysRepeated(func() page {
 		o := &operator{site: newSite(t), page: p}
 		o.follow("A")

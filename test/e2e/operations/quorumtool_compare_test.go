@@ -11,7 +11,8 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-// toolDifferences has the parts of Kafka's output that Skiff replaces, by step. docs/reference/divergence.md gives the reasons.
+// toolDifferences has the parts of Kafka's output that Skiff replaces, by step.
+// docs/reference/divergence.md gives the reasons.
 var toolDifferences = map[string]struct{ kafka, skiff string }{
 	"add with a wrong directory id":  {"TimeoutException", "InvalidRequestException"},
 	"add with another listener name": {"InvalidRequestException", "DuplicateVoterException"},

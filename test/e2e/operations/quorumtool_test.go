@@ -126,7 +126,8 @@ func (q *quorumTool) find(file, pattern string) string {
 }
 
 // javaNoise matches stack traces, which repeat the error, and the notes of the JVM and of the logging library.
-var javaNoise = regexp.MustCompile(`(?m)^((\t|Caused by: |java\.util\.concurrent\.ExecutionException|Picked up |SLF4J).*)?\n`)
+var javaNoise = regexp.MustCompile(
+	`(?m)^((\t|Caused by: |java\.util\.concurrent\.ExecutionException|Picked up |SLF4J).*)?\n`)
 
 // run returns the output and the exit code of a step, with placeholders for ids and addresses.
 func (q *quorumTool) run(step toolStep) string {
@@ -166,8 +167,10 @@ func (q *quorumTool) writeNode(id, directory, listener string) string {
 	dir := q.t.TempDir()
 	name, _, _ := strings.Cut(listener, "://")
 	meta := fmt.Sprintf("version=1\ncluster.id=%s\nnode.id=%s\ndirectory.id=%s\n", q.names["<cluster>"], id, directory)
-	config := fmt.Sprintf("process.roles=controller\nnode.id=%s\nmetadata.log.dir=%s\nlisteners=%s\ncontroller.listener.names=%s\n", id, dir, listener, name)
+	config := fmt.Sprintf("process.roles=controller\nnode.id=%s\nmetadata.log.dir=%s\nlisteners=%s\ncontroller.listener.names=%s\n",
+		id, dir, listener, name)
 	path := filepath.Join(dir, "controller.properties")
-	q.must(errors.Join(os.WriteFile(filepath.Join(dir, "meta.properties"), []byte(meta), 0o600), os.WriteFile(path, []byte(config), 0o600)))
+	q.must(errors.Join(os.WriteFile(filepath.Join(dir, "meta.properties"), []byte(meta), 0o600),
+		os.WriteFile(path, []byte(config), 0o600)))
 	return path
 }

@@ -44,7 +44,8 @@ func readRecords(t *testing.T, dir string) []loggedRecord {
 		}
 		for _, b := range envelope.GetBatches() {
 			for _, r := range b.GetRecords() {
-				list = append(list, loggedRecord{e.Index, e.Term, r.GetControllerClaimed() != nil, b.GetReason().GetText(), img.Digest()})
+				list = append(list,
+					loggedRecord{e.Index, e.Term, r.GetControllerClaimed() != nil, b.GetReason().GetText(), img.Digest()})
 			}
 		}
 		return nil

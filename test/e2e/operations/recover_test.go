@@ -103,7 +103,8 @@ func TestTwoOfThreeDisksAreDestroyed(t *testing.T) {
 
 func newDisaster(t *testing.T, seed int) *disaster {
 	t.Helper()
-	d := &disaster{Cluster: harness.Start(t, harness.Options{}), t: t, rand: rand.New(rand.NewPCG(uint64(seed), 0)), quorum: []string{"c1", "c2", "c3"}}
+	d := &disaster{Cluster: harness.Start(t, harness.Options{}), t: t, rand: rand.New(rand.NewPCG(uint64(seed),
+		0)), quorum: []string{"c1", "c2", "c3"}}
 	d.truth.acknowledged = map[int64]time.Time{}
 	var err error
 	if d.tool, err = client.New(client.Config{Controllers: d.Controllers()}); err != nil {
@@ -111,7 +112,9 @@ func newDisaster(t *testing.T, seed int) *disaster {
 	}
 	t.Cleanup(func() { d.tool.Close() })
 	random := func() brokerFate { return brokerFate(d.rand.IntN(int(brokerFates))) }
-	d.fates = [][3]brokerFate{{brokerRuns, brokerRuns, brokerRuns}, {brokerLags, brokerLags, brokerLags}, {brokerLags, brokerReportsAndStops, brokerLags}, {random(), random(), random()}}[seed%4]
+	d.fates = [][3]brokerFate{{brokerRuns, brokerRuns, brokerRuns}, {brokerLags, brokerLags, brokerLags}, {
+		brokerLags, brokerReportsAndStops, brokerLags,
+	}, {random(), random(), random()}}[seed%4]
 	return d
 }
 
@@ -131,7 +134,8 @@ func (d *disaster) write(timeout time.Duration) error {
 	defer cancel()
 	resp, err := d.tool.AlterConfigs(ctx, &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{
 		Type: int32(fsm.TopicResource("orders").Type), Name: "orders", Changes: []*controllerv1.ConfigChange{{
-			Key: "retention.ms", Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: new(fmt.Sprint(1<<32 + d.rand.Int64N(1<<32))),
+			Key: "retention.ms", Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET,
+			Value: new(fmt.Sprint(1<<32 + d.rand.Int64N(1<<32))),
 		}},
 	}}})
 	if err != nil {
@@ -186,8 +190,8 @@ func (d *disaster) chooseSurvivor(name string) {
 	d.quorum[0], d.quorum[i] = d.quorum[i], d.quorum[0]
 }
 
-// overwriteSurvivorsTail stops the survivor with an uncommitted entry. The other two nodes then commit different records
-// at all offsets of that entry, and at least one more.
+// overwriteSurvivorsTail stops the survivor with an uncommitted entry. The other two nodes then commit different
+// records at all offsets of that entry, and at least one more.
 func (d *disaster) overwriteSurvivorsTail() {
 	harness.Eventually(d.t, patience, "the leader has an uncommitted entry", d.leaveUncommittedEntry)
 	for end := d.logEnd(0); slices.Max(slices.Collect(maps.Keys(d.truth.acknowledged))) < int64(end); {
@@ -224,7 +228,8 @@ func (d *disaster) prepareBrokers() {
 	for _, name := range d.brokers(brokerLags) {
 		d.StartNode(name)
 	}
-	conn, err := grpc.NewClient("passthrough:///"+d.Node(d.quorum[1]).Addresses[0], grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+d.Node(d.quorum[1]).Addresses[0],
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -344,14 +349,16 @@ func TestSecureClusterIsRecoveredFromItsBroker(t *testing.T) {
 		return nil
 	})
 	_, err := c.Skiff("quorum", "init", "--timeout", "50s", "--voters", fmt.Sprintf("%d@%s", node.ID, node.Addresses[0]))
-	if text := fmt.Sprint(err); !strings.Contains(text, "exit status 78") || !strings.Contains(text, planned.Report.ClusterID) {
+	text := fmt.Sprint(err)
+	if !strings.Contains(text, "exit status 78") || !strings.Contains(text, planned.Report.ClusterID) {
 		t.Fatalf("init: %v", err)
 	}
 	done := recoverQuorum(t, c, []string{"c1"}, "--confirm")
 	if r := done.Report; r.Source != "broker 1" || !done.Confirmed {
 		t.Errorf("confirmed: %t, report:\n%s", done.Confirmed, r)
 	}
-	awaitPrinted(t, c, "`skiff pki deny skiff://local/controller/101 --except NEW_CERTIFICATE_FILE`", "quorum", "recover", "--voters", voterList(c, []string{"c1"}))
+	awaitPrinted(t, c, "`skiff pki deny skiff://local/controller/101 --except NEW_CERTIFICATE_FILE`",
+		"quorum", "recover", "--voters", voterList(c, []string{"c1"}))
 	skiff(t, c, "quorum", "awaiting", "--wait", "--timeout", "55s")
 	c.AwaitAgreement(patience)
 	skiff(t, c, "topic", "describe", "orders")

@@ -31,7 +31,8 @@ func awaitDoctor(t *testing.T, c *harness.Cluster, healthy bool, texts ...string
 		out, err := c.Skiff("doctor")
 		out = strings.Join(strings.Fields(out), " ")
 		for _, text := range texts {
-			if !strings.Contains(out, text) || (err == nil) != healthy || strings.Contains(out, "DNS") || strings.Contains(out, "no problem found") {
+			if !strings.Contains(out, text) || (err == nil) != healthy ||
+				strings.Contains(out, "DNS") || strings.Contains(out, "no problem found") {
 				return fmt.Errorf("want %q and healthy=%t: %s", text, healthy, out)
 			}
 		}
@@ -73,14 +74,17 @@ func TestDoctorNamesAConnectionLimit(t *testing.T) {
 }
 
 // startLoneBroker starts a quorum and one broker with little memory. It does not wait until the broker is ready.
-func startLoneBroker(t *testing.T, protocol string, settings ...string) (c *harness.Cluster, p *harness.Process, address, admin string) {
+func startLoneBroker(
+	t *testing.T, protocol string, settings ...string,
+) (c *harness.Cluster, p *harness.Process, address, admin string) {
 	c = harness.Start(t, harness.Options{Controllers: 1, NoBrokers: true})
 	address, admin = harness.FreeAddress(t), harness.FreeAddress(t)
 	listeners := protocol + "://" + address
 	if protocol != "PLAINTEXT" {
 		listeners += ",PLAINTEXT://" + harness.FreeAddress(t)
 	}
-	cmd := exec.Command(harness.Binary(t), "brokerd", "--node-id", "1", "--data-dir", t.TempDir(), "--listeners", listeners, "--admin", admin,
+	cmd := exec.Command(harness.Binary(t), "brokerd", "--node-id", "1",
+		"--data-dir", t.TempDir(), "--listeners", listeners, "--admin", admin,
 		"--controllers", c.Controllers()[0], "--set", "inter.broker.listener.name=PLAINTEXT")
 	for _, s := range settings {
 		cmd.Args = append(cmd.Args, "--set", s)
@@ -121,7 +125,8 @@ func TestABrokerWithoutSigningKeysIsNotReady(t *testing.T) {
 		fmt.Fprintf(w, `{"keys":[{"kty":"OKP","crv":"Ed25519","x":%q}]}`, encode(key[ed25519.SeedSize:]))
 	}))
 	defer provider.Close()
-	c, p, address, admin := startLoneBroker(t, "SASL_PLAINTEXT", "sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.expected.audience=kafka",
+	c, p, address, admin := startLoneBroker(t, "SASL_PLAINTEXT",
+		"sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.expected.audience=kafka",
 		"sasl.oauthbearer.jwks.endpoint.url="+provider.URL+"/keys?key=hunter2")
 	login := func() error {
 		return refusedClient(t, address, kgo.SASL(oauth.Auth{Token: token}.AsMechanism())).Ping(t.Context())
@@ -167,18 +172,22 @@ func TestDoctorNamesTheGroupBudget(t *testing.T) {
 
 func TestDoctorNamesRefusedRequests(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Secure: true, Controllers: 1, Brokers: 1, Set: []string{"auto.create.topics.enable=false"}})
+	c := harness.Start(t,
+		harness.Options{Secure: true, Controllers: 1, Brokers: 1, Set: []string{"auto.create.topics.enable=false"}})
 	for _, line := range []string{"topic create small --config max.message.bytes=100", "user set ann"} {
 		if out, err := c.SkiffWithInput("a-long-password", strings.Fields(line)...); err != nil {
 			t.Fatal(err, out)
 		}
 	}
 	address := c.BootstrapServers()[0]
-	admin := refusedClient(t, address, append(c.KafkaOptions(), kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite(), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
+	admin := refusedClient(t, address, append(c.KafkaOptions(), kgo.RequiredAcks(kgo.NoAck()),
+		kgo.DisableIdempotentWrite(), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 	admin.ProduceSync(t.Context(), &kgo.Record{Topic: "small", Value: make([]byte, 200)})
-	ann := refusedClient(t, address, c.TLSDialer(), kgo.SASL(scram.Auth{User: "ann", Pass: "a-long-password"}.AsSha512Mechanism()))
+	ann := refusedClient(t, address, c.TLSDialer(),
+		kgo.SASL(scram.Auth{User: "ann", Pass: "a-long-password"}.AsSha512Mechanism()))
 	for _, cl := range []*kgo.Client{admin, ann} {
-		if _, err := cl.Request(t.Context(), &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("typo")}}}); err != nil {
+		_, err := cl.Request(t.Context(), &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("typo")}}})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -192,6 +201,8 @@ func TestDoctorNamesAFailingSnapshotArchive(t *testing.T) {
 	if err := os.WriteFile(dir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := harness.Start(t, harness.Options{Controllers: 1, NoBrokers: true, Set: []string{"snapshot.archive.dir=" + dir, "snapshot.archive.interval.ms=1000"}})
+	c := harness.Start(t, harness.Options{
+		Controllers: 1, NoBrokers: true, Set: []string{"snapshot.archive.dir=" + dir, "snapshot.archive.interval.ms=1000"},
+	})
 	awaitDoctor(t, c, false, "cannot archive snapshots", "snapshot.archive.dir", "no broker is registered")
 }

@@ -120,7 +120,9 @@ func loseDisk(t *testing.T, c *harness.Cluster, name string) {
 func TestApplyInitialisesNewNodesOnce(t *testing.T) {
 	t.Parallel()
 	node := harness.StartQuorumd(t, 101)
-	for _, step := range []struct{ flag, want string }{{"--dry-run", `"init"`}, {"--new-cluster", `"init"`}, {"--new-cluster", "nothing changed"}} {
+	for _, step := range []struct{ flag, want string }{
+		{"--dry-run", `"init"`}, {"--new-cluster", `"init"`}, {"--new-cluster", "nothing changed"},
+	} {
 		var out []byte
 		harness.Eventually(t, patience, "apply succeeds", func() (err error) {
 			out, err = exec.Command(harness.Binary(t), "quorum", "apply", "--voters", node.String(), "-o", "json", step.flag).CombinedOutput()
@@ -250,7 +252,8 @@ func (l *mixedLoad) create(name string, size int16) (err error) {
 	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
 	defer cancel()
 	for tick := time.Tick(50 * time.Millisecond); ctx.Err() == nil; <-tick {
-		if _, err = l.admin.CreateTopic(ctx, int32(size), size, nil, name); err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
+		_, err = l.admin.CreateTopic(ctx, int32(size), size, nil, name)
+		if err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
 			return nil
 		}
 	}

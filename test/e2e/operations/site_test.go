@@ -52,7 +52,9 @@ func newSite(t *testing.T) *site {
 		addresses: map[string]string{}, machines: map[string]*siteMachine{}, bootstrap: []string{"c1", "c2", "c3"},
 	}
 	s.sh = harness.NewShell(t, s.dir)
-	s.sh.Define("kafka-metadata-quorum.sh", fmt.Sprintf(`java -XX:TieredStopAtLevel=1 -cp %q org.apache.kafka.tools.MetadataQuorumCommand "$@"`, filepath.Join(*kafkaTools, "*")))
+	s.sh.Define("kafka-metadata-quorum.sh",
+		fmt.Sprintf(`java -XX:TieredStopAtLevel=1 -cp %q org.apache.kafka.tools.MetadataQuorumCommand "$@"`,
+			filepath.Join(*kafkaTools, "*")))
 	s.must(os.Mkdir(filepath.Join(s.dir, "logs"), 0o700))
 	return s
 }
@@ -83,7 +85,9 @@ func (s *site) addressesOf(hosts []string) []string {
 // add starts a new machine with an empty directory.
 func (s *site) add(name string, id int32) {
 	s.t.Helper()
-	s.machines[name] = &siteMachine{id: id, host: name, data: filepath.Join(s.dir, name), config: filepath.Join(s.dir, name+".properties")}
+	s.machines[name] = &siteMachine{
+		id: id, host: name, data: filepath.Join(s.dir, name), config: filepath.Join(s.dir, name+".properties"),
+	}
 	s.start(name)
 }
 
@@ -94,7 +98,8 @@ func (s *site) start(name string) {
 	program, lines := "brokerd", []string{"listeners=PLAINTEXT://" + s.address(m.host), "log.dirs=" + m.data}
 	if m.id > 100 {
 		program, lines = "quorumd", append([]string{
-			"process.roles=controller", "controller.listener.names=CONTROLLER", "listeners=CONTROLLER://" + s.address(m.host), "metadata.log.dir=" + m.data,
+			"process.roles=controller", "controller.listener.names=CONTROLLER", "listeners=CONTROLLER://" +
+				s.address(m.host), "metadata.log.dir=" + m.data,
 		}, s.quorumSettings...)
 	}
 	lines = append(lines, fmt.Sprint("node.id=", m.id), "admin.listeners=127.0.0.1:0",
@@ -180,12 +185,13 @@ func (s *site) awaitVoters(names ...string) {
 	})
 }
 
-// awaitEstablished waits until the quorum nodes on the hosts have run for ten seconds. A younger node stops when it meets
-// a recovered quorum.
+// awaitEstablished waits until the quorum nodes on the hosts have run for ten seconds. A younger node stops when it
+// meets a recovered quorum.
 func (s *site) awaitEstablished(hosts ...string) {
 	s.t.Helper()
 	for _, host := range hosts {
-		conn, err := grpc.NewClient("passthrough:///"+s.address(host), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		conn, err := grpc.NewClient("passthrough:///"+s.address(host),
+			grpc.WithTransportCredentials(insecure.NewCredentials()))
 		s.must(err)
 		harness.Eventually(s.t, patience, host+" is established", func() error {
 			node, err := quorumv1.NewRecoveryServiceClient(conn).Inspect(s.t.Context(), &quorumv1.InspectRequest{})

@@ -51,7 +51,8 @@ func TestLocalClusterStartsWithoutARemovedBroker(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for _, command := range []string{"node restart b1", "explain broker 1"} {
-		if out, err := c.Skiff(strings.Fields(command)...); err == nil || !strings.Contains(out+err.Error(), "empty log directories") {
+		out, err := c.Skiff(strings.Fields(command)...)
+		if err == nil || !strings.Contains(out+err.Error(), "empty log directories") {
 			t.Errorf("skiff %s does not say how to add the broker again: %v\n%s", command, err, out)
 		}
 	}

@@ -14,8 +14,8 @@ const (
 	distinctOrders = 3 * interleavings
 )
 
-// upgradeOrder lists the roles in the order of their upgrade: 'b' is a broker, 'f' a follower in the quorum, and 'a' the
-// active controller. Nodes with the same role are interchangeable, so "bfbabf" stands for 12 of the 720 orders.
+// upgradeOrder lists the roles in the order of their upgrade: 'b' is a broker, 'f' a follower in the quorum, and 'a'
+// the active controller. Nodes with the same role are interchangeable, so "bfbabf" stands for 12 of the 720 orders.
 type upgradeOrder string
 
 // orderOf returns the order of a seed. 20 and 3 have no common factor, so any 20 consecutive seeds give every

@@ -17,7 +17,8 @@ var (
 	// nextLevel is the argument of `skiff feature upgrade`.
 	nextLevel = fmt.Sprintf("%s=%d", fsm.FeatureVersion, fsm.NewestLevel+1)
 	// oldRange is how a refusal describes the previous build.
-	oldRange = fmt.Sprintf("supports %s from %d to %d, not %d", fsm.FeatureVersion, fsm.FirstLevel, fsm.NewestLevel, fsm.NewestLevel+1)
+	oldRange = fmt.Sprintf("supports %s from %d to %d, not %d",
+		fsm.FeatureVersion, fsm.FirstLevel, fsm.NewestLevel, fsm.NewestLevel+1)
 )
 
 // checkRefusals requests everything that must wait for the end of the upgrade. Either build may be the active
@@ -36,7 +37,9 @@ func (u *rollingUpgrade) checkRefusals() {
 		}, "feature", "upgrade", nextLevel)
 	}
 	if !oldVoter { // a denial is new only for the made-up build
-		u.mustRefuse(func(text string) bool { return strings.Contains(text, "skiff feature upgrade "+nextLevel) }, "pki", "deny", deniedName)
+		u.mustRefuse(func(text string) bool {
+			return strings.Contains(text, "skiff feature upgrade "+nextLevel)
+		}, "pki", "deny", deniedName)
 	}
 }
 

@@ -26,7 +26,8 @@ import (
 var (
 	upgrades       = flag.Uint64("upgrades", 1, "number of consecutive seeds that TestRollingUpgrade runs; see orderOf")
 	upgradeSeed    = flag.Uint64("upgrade-seed", 34, "seed of the first order; 0 chooses one")
-	upgradeRestore = flag.Bool("upgrade-restore", false, "TestRollingUpgrade also restores a snapshot while both builds run")
+	upgradeRestore = flag.Bool("upgrade-restore", false,
+		"TestRollingUpgrade also restores a snapshot while both builds run")
 )
 
 const (
@@ -108,7 +109,8 @@ type rollingUpgrade struct {
 
 func startUpgrade(t *testing.T, next string, seed uint64) *rollingUpgrade {
 	// Frequent snapshots and short segments make each build read such files of the other.
-	c := startPreviousBuild(t, next, harness.Options{Set: []string{"metadata.log.max.snapshot.interval.ms=1000", "offsets.topic.num.partitions=1"}})
+	c := startPreviousBuild(t, next,
+		harness.Options{Set: []string{"metadata.log.max.snapshot.interval.ms=1000", "offsets.topic.num.partitions=1"}})
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.BootstrapServers()...), kgo.MetadataMinAge(50*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
@@ -156,10 +158,12 @@ func (u *rollingUpgrade) switchTo(name, binary string) {
 	u.startWith(name, binary)
 	u.AwaitReady(name)
 	u.check()
-	u.t.Logf("%s runs %s (killed: %t) after %s", name, filepath.Base(binary), kill, time.Since(began).Round(time.Millisecond))
+	u.t.Logf("%s runs %s (killed: %t) after %s",
+		name, filepath.Base(binary), kill, time.Since(began).Round(time.Millisecond))
 }
 
-// rollBackAndForward checks that the previous build still works before the level is raised, also as the active controller.
+// rollBackAndForward checks that the previous build still works before the level is raised, also as the active
+// controller.
 func (u *rollingUpgrade) rollBackAndForward(voter, broker string) {
 	snapshot := filepath.Join(u.t.TempDir(), "before.snapshot")
 	u.retry("snapshot", "save", snapshot)

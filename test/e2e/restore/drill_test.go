@@ -120,8 +120,10 @@ func TestDirectoryOfTheLostQuorumIsRefused(t *testing.T) {
 	back := c.Node("c3")
 	c.StopNode("c3")
 	for range 2 {
-		output, code := run(t, refusal, "quorumd", "--config", filepath.Join(c.Dir(), "conf", "c3.properties"), "--data-dir", filepath.Join(old, back.Name))
-		if code != exit.CodeRefused || !strings.Contains(output, "superseded") || !strings.Contains(output, lost.UUID.String()) || !strings.Contains(output, "skiff quorum rejoin") {
+		output, code := run(t, refusal, "quorumd", "--config", filepath.Join(c.Dir(), "conf", "c3.properties"),
+			"--data-dir", filepath.Join(old, back.Name))
+		if code != exit.CodeRefused || !strings.Contains(output, "superseded") ||
+			!strings.Contains(output, lost.UUID.String()) || !strings.Contains(output, "skiff quorum rejoin") {
 			t.Errorf("exit %d, want 78 and the reason:\n%s", code, output)
 		}
 	}
@@ -129,8 +131,10 @@ func TestDirectoryOfTheLostQuorumIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	output, _ := run(t, refusal, "quorumd", "--config", filepath.Join(c.Dir(), "conf", "c3.properties"), "--data-dir", filepath.Join(old, back.Name))
-	if want := fmt.Sprintf("this directory ends at %d)", disk.Image.AppliedOffset()); !strings.Contains(output, want) || disk.Image.AppliedOffset() <= saved.AppliedOffset() {
+	output, _ := run(t, refusal, "quorumd", "--config", filepath.Join(c.Dir(), "conf", "c3.properties"),
+		"--data-dir", filepath.Join(old, back.Name))
+	want := fmt.Sprintf("this directory ends at %d)", disk.Image.AppliedOffset())
+	if !strings.Contains(output, want) || disk.Image.AppliedOffset() <= saved.AppliedOffset() {
 		t.Errorf("the message must describe the directory as a witness: want %q in\n%s", want, output)
 	}
 	c.Restart("c3")

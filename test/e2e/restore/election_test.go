@@ -25,7 +25,8 @@ func TestADeposedLeaderDoesNotWinAfterARestore(t *testing.T) {
 			return err
 		})
 	}
-	skiff(t, c, "topic", "create", "t", "--partitions", "1", "--replication-factor", "3", "--config", "min.insync.replicas=2")
+	skiff(t, c, "topic", "create", "t", "--partitions", "1",
+		"--replication-factor", "3", "--config", "min.insync.replicas=2")
 	write(t, c, "t", 5, 0)
 	c.StopNode("b3")
 	c.StopNode("b2")

@@ -20,7 +20,8 @@ const day = 24 * time.Hour
 // write produces n records of one key and age.
 func write(t *testing.T, c *harness.Cluster, topic string, n int, age time.Duration, opts ...kgo.Opt) {
 	t.Helper()
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.BootstrapServers()...), kgo.MetadataMinAge(100*time.Millisecond))...)
+	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.BootstrapServers()...),
+		kgo.MetadataMinAge(100*time.Millisecond))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,7 +132,8 @@ func TestRestoreNamesTheWayWithoutLoss(t *testing.T) {
 
 func TestRetentionCanBeRaisedBeforeTheConfirmation(t *testing.T) {
 	c, command := loseQuorumAfterRaisingRetention(t, harness.Options{Controllers: 1, Brokers: 1})
-	prints(t, c, command+" --yes-go-back --dry-run", 0, "newer metadata is dropped: broker 1 has offset", "!could not be asked")
+	prints(t, c, command+" --yes-go-back --dry-run", 0, "newer metadata is dropped: broker 1 has offset",
+		"!could not be asked")
 	prints(t, c, command+" --yes-go-back", 0, "quorum confirm --dry-run")
 	prints(t, c, "quorum awaiting --wait", 0)
 	c.AwaitAgreement(patience)
@@ -158,9 +160,12 @@ func TestRetentionCanBeRaisedBeforeTheConfirmation(t *testing.T) {
 
 func TestDryRunsAndLogsNameTheRecordsThatGo(t *testing.T) {
 	c := harness.Start(t, harness.Options{Controllers: 1, Brokers: 2, Set: []string{
-		"log.retention.hours=48", "log.retention.check.interval.ms=100", "log.cleaner.backoff.ms=100", "log.stray.retention.ms=1",
+		"log.retention.hours=48", "log.retention.check.interval.ms=100",
+		"log.cleaner.backoff.ms=100", "log.stray.retention.ms=1",
 	}})
-	for topic, config := range map[string]string{"forever": "retention.ms=-1", "plain": "cleanup.policy=delete", "table": "cleanup.policy=compact"} {
+	for topic, config := range map[string]string{
+		"forever": "retention.ms=-1", "plain": "cleanup.policy=delete", "table": "cleanup.policy=compact",
+	} {
 		skiff(t, c, "topic", "create", topic, "--partitions", "1", "--replication-factor", "2", "--config", config)
 		write(t, c, topic, 600, map[string]time.Duration{"forever": 3 * day, "plain": day, "table": 3 * day}[topic])
 		write(t, c, topic, 400, time.Minute)
@@ -174,9 +179,11 @@ func TestDryRunsAndLogsNameTheRecordsThatGo(t *testing.T) {
 		"topic alter table --config cleanup.policy=delete":  {"topic table: retention.ms=172800000 (2d) deletes about 600 of"},
 		"topic alter table --config delete.retention.ms=1":  {"topic table: compaction removes"},
 		"config unset topic forever retention.ms":           {"topic forever: retention.ms=172800000 (2d) deletes about 600 of"},
-		"config set cluster log.retention.ms=3600000":       {"topic plain: retention.ms=3600000 (1h) deletes about 600 of", "!topic forever", "!topic table"},
-		"config set broker 1 log.retention.ms=3600000":      {"deletes about 600 of"},
-		"config set broker 2 log.retention.ms=3600000":      {"deletes about 600 of"},
+		"config set cluster log.retention.ms=3600000": {
+			"topic plain: retention.ms=3600000 (1h) deletes about 600 of", "!topic forever", "!topic table",
+		},
+		"config set broker 1 log.retention.ms=3600000": {"deletes about 600 of"},
+		"config set broker 2 log.retention.ms=3600000": {"deletes about 600 of"},
 	} {
 		prints(t, c, command+" --dry-run", 0, want...)
 	}
@@ -196,5 +203,6 @@ func TestDryRunsAndLogsNameTheRecordsThatGo(t *testing.T) {
 
 	c.Kill("b1")
 	c.Kill("b2")
-	prints(t, c, "topic alter table --config cleanup.policy=delete --dry-run", 0, "in 1 partition that could not be counted")
+	prints(t, c, "topic alter table --config cleanup.policy=delete --dry-run",
+		0, "in 1 partition that could not be counted")
 }

@@ -87,7 +87,8 @@ func TestRunbook(t *testing.T) {
 			t.Fatalf("%s:%d: unknown kind of block %q", runbookFile, b.Line, b.Tag)
 		}
 	}
-	skiff(t, c, "quorum", "awaiting", "--wait", "--timeout", patience.String()) // partitions that were added again wait for their brokers
+	// partitions that were added again wait for their brokers
+	skiff(t, c, "quorum", "awaiting", "--wait", "--timeout", patience.String())
 	after := save(t, c, filepath.Join(c.Dir(), "after.snapshot"))
 	for _, name := range []string{"orders", "newer"} {
 		if _, ok := after.TopicByName(name); !ok {

@@ -100,7 +100,8 @@ func marks(t *testing.T) func(what string) {
 
 // begin starts the cluster and the producers, and waits until each producer has an acknowledgement.
 func begin(t *testing.T) *disaster {
-	d := &disaster{t: t, ids: map[int64]bool{}, c: harness.Start(t, harness.Options{}), known: map[string]*load{}, newer: map[string]*load{}}
+	d := &disaster{t: t, ids: map[int64]bool{}, c: harness.Start(t,
+		harness.Options{}), known: map[string]*load{}, newer: map[string]*load{}}
 	d.seeds = d.c.BootstrapServers()
 	for i := range *topicsFlag {
 		d.known[fmt.Sprintf("known-%d", i)] = nil
@@ -145,7 +146,8 @@ func (d *disaster) produce(topic string, number uint32) *load {
 	p, err := records.NewProducer(records.ProducerOptions{
 		Seeds: d.seeds, Topic: topic, Producer: number, InFlight: 32, PerSecond: perSecond, ValueBytes: 64,
 		Client: []kgo.Opt{ // quickly retry a request to a frozen broker
-			kgo.UnknownTopicRetries(-1), kgo.ProduceRequestTimeout(2 * time.Second), kgo.RequestTimeoutOverhead(time.Second), kgo.MetadataMinAge(200 * time.Millisecond),
+			kgo.UnknownTopicRetries(-1), kgo.ProduceRequestTimeout(2 * time.Second),
+			kgo.RequestTimeoutOverhead(time.Second), kgo.MetadataMinAge(200 * time.Millisecond),
 		},
 	})
 	if err != nil {
@@ -170,7 +172,8 @@ func (d *disaster) end(l *load) {
 		}
 		l.done <- nil // end may be called again
 	case <-time.After(patience):
-		d.t.Fatalf("producer of %s timed out: %d of %d records acknowledged", l.topic, len(l.producer.Acked()), l.producer.Sent())
+		d.t.Fatalf("producer of %s timed out: %d of %d records acknowledged",
+			l.topic, len(l.producer.Acked()), l.producer.Sent())
 	}
 }
 
@@ -251,7 +254,8 @@ func (d *disaster) living() map[string]*load {
 // meanwhile.
 func (d *disaster) refusedUntilConfirmed() {
 	d.t.Helper()
-	if out, err := d.c.Skiff("topic", "create", "too-early"); err == nil || !strings.Contains(err.Error(), "skiff quorum confirm") {
+	if out, err := d.c.Skiff("topic", "create", "too-early"); err == nil ||
+		!strings.Contains(err.Error(), "skiff quorum confirm") {
 		d.t.Errorf("a topic was created before the restore was confirmed: %s, %v", out, err)
 	}
 	s, err := d.c.Status(d.c.ActiveController())
@@ -393,7 +397,8 @@ func checkTopics(t *testing.T, old, now *fsm.Image) {
 		}
 		for i, p := range topic.Partitions() {
 			if n, ok := is.Partition(i); !ok || n.LeaderEpoch <= p.LeaderEpoch || n.PartitionEpoch <= p.PartitionEpoch {
-				t.Errorf("%s/%d: leader epoch %d after %d, partition epoch %d after %d", topic.Name(), i, n.LeaderEpoch, p.LeaderEpoch, n.PartitionEpoch, p.PartitionEpoch)
+				t.Errorf("%s/%d: leader epoch %d after %d, partition epoch %d after %d",
+					topic.Name(), i, n.LeaderEpoch, p.LeaderEpoch, n.PartitionEpoch, p.PartitionEpoch)
 			}
 		}
 	}

@@ -39,9 +39,12 @@ func TestACLsFromGrantToRevocation(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	admin := kadm.NewClient(connect(c.KafkaOptions()...))
-	acl := kadm.NewACLs().Allow("User:carol").AllowHosts().Topics("shop-").ResourcePatternType(kadm.ACLPatternPrefixed).Operations(kadm.OpRead, kadm.OpWrite)
-	check(admin.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "carol", Mechanism: kadm.ScramSha512, Iterations: 4096, Password: "secret"}}))
-	check(admin.CreateTopics(ctx, 1, 2, map[string]*string{"min.insync.replicas": kmsg.StringPtr("2")}, "shop-orders", "salaries"))
+	acl := kadm.NewACLs().Allow("User:carol").AllowHosts().Topics("shop-").ResourcePatternType(kadm.ACLPatternPrefixed).Operations(kadm.OpRead,
+		kadm.OpWrite)
+	check(admin.AlterUserSCRAMs(ctx, nil,
+		[]kadm.UpsertSCRAM{{User: "carol", Mechanism: kadm.ScramSha512, Iterations: 4096, Password: "secret"}}))
+	check(admin.CreateTopics(ctx, 1, 2, map[string]*string{"min.insync.replicas": kmsg.StringPtr("2")},
+		"shop-orders", "salaries"))
 	check(admin.CreateACLs(ctx, acl))
 	login := kgo.SASL(scram.Auth{User: "carol", Pass: "secret"}.AsSha512Mechanism())
 	carol := connect(c.TLSDialer(), login)
@@ -49,7 +52,8 @@ func TestACLsFromGrantToRevocation(t *testing.T) {
 
 	// The producer is idempotent and waits for both replicas. The consumer's pattern also matches the hidden topic.
 	check(carol.ProduceSync(ctx, &kgo.Record{Topic: "shop-orders"}).First())
-	if fetched := connect(c.TLSDialer(), login, kgo.ConsumeRegex(), kgo.ConsumeTopics("s.*")).PollFetches(ctx); fetched.Err() != nil || fetched.NumRecords() != 1 {
+	fetched := connect(c.TLSDialer(), login, kgo.ConsumeRegex(), kgo.ConsumeTopics("s.*")).PollFetches(ctx)
+	if fetched.Err() != nil || fetched.NumRecords() != 1 {
 		t.Fatalf("%d records, error %v", fetched.NumRecords(), fetched.Err())
 	}
 
@@ -58,7 +62,8 @@ func TestACLsFromGrantToRevocation(t *testing.T) {
 	skiff(t, c, "acl", "remove", "--principal", "User:carol", "--timeout", "50s")
 	c.StartNode(c.BrokerNode(2))
 	awaitVisibleTopics(ctx, t, carol, "")
-	if err := connect(c.TLSDialer(), login).ProduceSync(ctx, &kgo.Record{Topic: "shop-orders"}).FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
+	if err := connect(c.TLSDialer(), login).ProduceSync(ctx, &kgo.Record{Topic: "shop-orders"}).FirstErr(); !errors.Is(err,
+		kerr.TopicAuthorizationFailed) {
 		t.Errorf("produce after the revocation: %v", err)
 	}
 	awaitDenialReport(ctx, t, c, carol)
@@ -93,7 +98,8 @@ func awaitDenialReport(ctx context.Context, t *testing.T, c *harness.Cluster, cl
 	logged := regexp.MustCompile(`access denied.*User:carol.*Topic:salaries`)
 	counted := regexp.MustCompile(`skiff_broker_authorization_denied_total\{resource_type="Topic"\} [1-9]`)
 	harness.Eventually(t, patience, "the denial is logged and counted", func() error {
-		_, requestErr := client.Broker(1).Request(ctx, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("salaries")}}})
+		_, requestErr := client.Broker(1).Request(ctx,
+			&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("salaries")}}})
 		log, logErr := os.ReadFile(node.Log)
 		resp, err := http.Get("http://" + node.Admin + "/metrics")
 		if err != nil {
@@ -102,7 +108,8 @@ func awaitDenialReport(ctx context.Context, t *testing.T, c *harness.Cluster, cl
 		defer resp.Body.Close()
 		metrics, err := io.ReadAll(resp.Body)
 		if !logged.Match(log) || !counted.Match(metrics) {
-			return errors.Join(fmt.Errorf("logged %t, counted %t", logged.Match(log), counted.Match(metrics)), requestErr, logErr, err)
+			return errors.Join(fmt.Errorf("logged %t, counted %t", logged.Match(log), counted.Match(metrics)),
+				requestErr, logErr, err)
 		}
 		return nil
 	})

@@ -69,7 +69,10 @@ func gunzip(t *testing.T, data []byte) []byte {
 func leaks(files map[string]string, secrets []string) (found []string) {
 	for name, text := range files {
 		for _, s := range secrets {
-			forms := []string{s, base64.RawStdEncoding.EncodeToString([]byte(s)), base64.RawURLEncoding.EncodeToString([]byte(s)), hex.EncodeToString([]byte(s))}
+			forms := []string{
+				s, base64.RawStdEncoding.EncodeToString([]byte(s)),
+				base64.RawURLEncoding.EncodeToString([]byte(s)), hex.EncodeToString([]byte(s)),
+			}
 			if slices.ContainsFunc(forms, func(form string) bool { return strings.Contains(text, form) }) {
 				found = append(found, name+" has "+s)
 			}
@@ -90,7 +93,8 @@ func storedSecrets(t *testing.T, c *harness.Cluster) []string {
 	t.Helper()
 	setPassword(t, c, "ops")
 	var token struct{ HMAC []byte }
-	if err := json.Unmarshal([]byte(skiff(t, c, "token", "create", "--owner", "User:ops", "-o", "json")), &token); err != nil {
+	if err := json.Unmarshal([]byte(skiff(t, c, "token", "create", "--owner", "User:ops", "-o", "json")),
+		&token); err != nil {
 		t.Fatal(err)
 	}
 	password, err := c.Secrets().Password()
@@ -131,13 +135,16 @@ func TestBundleOfASecuredClusterHasNoSecret(t *testing.T) {
 		want  map[string]string
 	}{
 		{nil, map[string]string{
-			"history.json": "user ops", "doctor.json": "healthy", "topics.json": "orders", "quorum-101/config.json": "delegation.token.secret.key",
-			"broker-1/config.json": "https://(hidden)@keys.example", "broker-1/metrics.txt": "go_goroutines", "quorum-101/status.json": "Leader",
+			"history.json": "user ops", "doctor.json": "healthy", "topics.json": "orders",
+			"quorum-101/config.json": "delegation.token.secret.key",
+			"broker-1/config.json":   "https://(hidden)@keys.example",
+			"broker-1/metrics.txt":   "go_goroutines", "quorum-101/status.json": "Leader",
 		}},
-		{[]string{"--bootstrap-server", c.BootstrapServers()[0], "--command-config", c.Secrets().PasswordConfig()}, map[string]string{
-			"topics.json": "orders", "broker-1/dynamic-config.json": "log.retention.ms", "output": "missing",
-			"history.json": "user ops", // the file also has a certificate, and the broker names the quorum
-		}},
+		{[]string{"--bootstrap-server", c.BootstrapServers()[0], "--command-config", c.Secrets().PasswordConfig()},
+			map[string]string{
+				"topics.json": "orders", "broker-1/dynamic-config.json": "log.retention.ms", "output": "missing",
+				"history.json": "user ops", // the file also has a certificate, and the broker names the quorum
+			}},
 	} {
 		files := collectBundle(t, c, run.flags...)
 		for name, text := range run.want {

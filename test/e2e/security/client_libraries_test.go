@@ -92,12 +92,15 @@ func kafkaGoApp(ctx context.Context, t *testing.T, login appLogin, topic string)
 			t.Fatal(err)
 		}
 	}
-	writer := &kafka.Writer{Addr: kafka.TCP(login.server), Topic: topic, RequiredAcks: kafka.RequireAll, BatchSize: 1, Transport: transport}
+	writer := &kafka.Writer{
+		Addr: kafka.TCP(login.server), Topic: topic, RequiredAcks: kafka.RequireAll, BatchSize: 1, Transport: transport,
+	}
 	if err := errors.Join(writer.WriteMessages(ctx, kafka.Message{Value: []byte(appValue)}), writer.Close()); err != nil {
 		t.Fatal(err)
 	}
 	reader := kafka.NewReader(kafka.ReaderConfig{
-		Brokers: []string{login.server}, Topic: topic, MaxWait: 500 * time.Millisecond, Dialer: &kafka.Dialer{TLS: login.tls, SASLMechanism: transport.SASL},
+		Brokers: []string{login.server}, Topic: topic, MaxWait: 500 * time.Millisecond,
+		Dialer: &kafka.Dialer{TLS: login.tls, SASLMechanism: transport.SASL},
 	})
 	defer reader.Close()
 	message, err := reader.ReadMessage(ctx)

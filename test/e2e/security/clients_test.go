@@ -33,7 +33,8 @@ type appClient func(ctx context.Context, t *testing.T, login appLogin, topic str
 func startSecure(t *testing.T, brokers int) *harness.Cluster {
 	t.Helper()
 	return harness.Start(t, harness.Options{Secure: true, Controllers: 1, Brokers: brokers, Set: []string{
-		"broker.session.timeout.ms=60000", "broker.heartbeat.interval.ms=200", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1",
+		"broker.session.timeout.ms=60000", "broker.heartbeat.interval.ms=200",
+		"group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1",
 		"delegation.token.secret.key=for-tests",
 	}})
 }
@@ -56,9 +57,11 @@ func saveLines(t *testing.T, path string, lines ...string) string {
 // passwordFile writes client properties that have a password and no certificate.
 func passwordFile(t *testing.T, c *harness.Cluster, user, password string) string {
 	t.Helper()
-	return saveLines(t, filepath.Join(t.TempDir(), "client.properties"), "security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-512",
+	return saveLines(t, filepath.Join(t.TempDir(), "client.properties"),
+		"security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-512",
 		"ssl.truststore.type=PEM", "ssl.truststore.location="+c.Secrets().PKI().Path("", pki.CAFile),
-		`sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="`+user+`" password="`+password+`";`)
+		`sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="`+
+			user+`" password="`+password+`";`)
 }
 
 // appLogins gives appUser a password, a certificate, and the rights of a producer and a consumer on "app-*".
@@ -70,8 +73,10 @@ func appLogins(t *testing.T, c *harness.Cluster) []appLogin {
 	skiff(t, c, "acl", "add", "--allow-principal", "User:"+appUser, "--allow-principal", "User:CN="+appUser,
 		"--producer", "--consumer", "--topic", "app-", "--group", "app-", "--resource-pattern-type", "prefixed")
 	return []appLogin{{
-		name: "SASL_SSL", server: c.BootstrapServers()[0], tls: ca.ClientConfig(nil), scram: true, javaFile: passwordFile(t, c, appUser, appPassword),
-		kcatFile: saveLines(t, filepath.Join(t.TempDir(), "kcat.conf"), "security.protocol=SASL_SSL", "ssl.ca.location="+dir.Path("", pki.CAFile),
+		name: "SASL_SSL", server: c.BootstrapServers()[0], tls: ca.ClientConfig(nil),
+		scram: true, javaFile: passwordFile(t, c, appUser, appPassword),
+		kcatFile: saveLines(t, filepath.Join(t.TempDir(), "kcat.conf"),
+			"security.protocol=SASL_SSL", "ssl.ca.location="+dir.Path("", pki.CAFile),
 			"sasl.mechanism=SCRAM-SHA-512", "sasl.username="+appUser, "sasl.password="+appPassword),
 	}, {
 		name: "SSL", server: c.TLSServers()[0], tls: ca.ClientConfig(ca.Issue(pki.Client(appUser))),
@@ -115,12 +120,14 @@ func runProgram(ctx context.Context, t *testing.T, stdin string, line ...string)
 
 func TestGoClientsAndKcat(t *testing.T) {
 	t.Parallel()
-	runAppClients(t, startSecure(t, 2), map[string]appClient{"franz-go": franzApp, "sarama": saramaApp, "kafka-go": kafkaGoApp, "kcat": kcatApp})
+	runAppClients(t, startSecure(t, 2),
+		map[string]appClient{"franz-go": franzApp, "sarama": saramaApp, "kafka-go": kafkaGoApp, "kcat": kcatApp})
 }
 
 func kcatApp(ctx context.Context, t *testing.T, login appLogin, topic string) string {
 	runProgram(ctx, t, appValue+"\n", "kcat", "-F", login.kcatFile, "-b", login.server, "-m", "60", "-P", "-t", topic)
-	return runProgram(ctx, t, "", "kcat", "-F", login.kcatFile, "-b", login.server, "-m", "60", "-X", "auto.offset.reset=earliest", "-c", "1", "-G", topic, topic)
+	return runProgram(ctx, t, "", "kcat", "-F", login.kcatFile, "-b", login.server,
+		"-m", "60", "-X", "auto.offset.reset=earliest", "-c", "1", "-G", topic, topic)
 }
 
 func TestPythonAndJavaClients(t *testing.T) {
@@ -128,7 +135,9 @@ func TestPythonAndJavaClients(t *testing.T) {
 		t.Skip("`make long SUITE=clients` installs the clients and runs this test")
 	}
 	c := startSecure(t, 2)
-	runAppClients(t, c, map[string]appClient{"confluent-kafka": pythonApp("confluent-kafka"), "kafka-python": pythonApp("kafka-python"), "java": javaApp})
+	runAppClients(t, c, map[string]appClient{
+		"confluent-kafka": pythonApp("confluent-kafka"), "kafka-python": pythonApp("kafka-python"), "java": javaApp,
+	})
 
 	byPassword := []string{"--bootstrap-server", c.BootstrapServers()[0], "--command-config", c.Secrets().PasswordConfig()}
 	byCertificate := []string{"--bootstrap-server", c.TLSServers()[0], "--command-config", c.Secrets().CertificateConfig()}
@@ -148,7 +157,8 @@ func TestPythonAndJavaClients(t *testing.T) {
 		}
 	}
 	status := runJavaTool(t.Context(), t, "", "org.apache.kafka.tools.MetadataQuorumCommand",
-		"--bootstrap-controller", c.Controllers()[0], "--command-config", c.Secrets().CertificateConfig(), "describe", "--status")
+		"--bootstrap-controller", c.Controllers()[0],
+		"--command-config", c.Secrets().CertificateConfig(), "describe", "--status")
 	if !strings.Contains(status, "CONTROLLER://"+c.Controllers()[0]) {
 		t.Errorf("the quorum's status lacks its first voter:\n%s", status)
 	}
@@ -157,18 +167,23 @@ func TestPythonAndJavaClients(t *testing.T) {
 func pythonApp(library string) appClient {
 	return func(ctx context.Context, t *testing.T, login appLogin, topic string) string {
 		t.Setenv("PYTHONPATH", harness.InstalledClients("python"))
-		return runProgram(ctx, t, "", "python3", "testdata/clients/round_trip.py", library, login.server, topic, appValue, login.kcatFile)
+		return runProgram(ctx, t, "", "python3",
+			"testdata/clients/round_trip.py", library, login.server, topic, appValue, login.kcatFile)
 	}
 }
 
 func runJavaTool(ctx context.Context, t *testing.T, stdin string, args ...string) string {
 	t.Helper()
-	return runProgram(ctx, t, stdin, append([]string{"java", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(harness.InstalledClients("java"), "*")}, args...)...)
+	return runProgram(ctx, t, stdin,
+		append([]string{"java", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(harness.InstalledClients("java"), "*")},
+			args...)...)
 }
 
 func javaApp(ctx context.Context, t *testing.T, login appLogin, topic string) string {
-	runJavaTool(ctx, t, appValue+"\n", "org.apache.kafka.tools.ConsoleProducer", "--bootstrap-server", login.server, "--producer.config", login.javaFile,
+	runJavaTool(ctx, t, appValue+"\n", "org.apache.kafka.tools.ConsoleProducer",
+		"--bootstrap-server", login.server, "--producer.config", login.javaFile,
 		"--topic", topic, "--request-timeout-ms", "30000")
-	return runJavaTool(ctx, t, "", "org.apache.kafka.tools.consumer.ConsoleConsumer", "--bootstrap-server", login.server, "--consumer.config", login.javaFile,
+	return runJavaTool(ctx, t, "", "org.apache.kafka.tools.consumer.ConsoleConsumer",
+		"--bootstrap-server", login.server, "--consumer.config", login.javaFile,
 		"--topic", topic, "--group", topic, "--from-beginning", "--max-messages", "1")
 }

@@ -23,7 +23,8 @@ import (
 func TestKafkaToolsReadAndSetConfigs(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Secure: true, Controllers: 1, Brokers: 1, Set: []string{
-		"tls.reload.interval.ms=3600000", "num.partitions=4", "fetch.max.bytes=57671680", "ssl.key.password=hush", "listener.name.internal.max.connections=99",
+		"tls.reload.interval.ms=3600000", "num.partitions=4", "fetch.max.bytes=57671680",
+		"ssl.key.password=hush", "listener.name.internal.max.connections=99",
 	}})
 	client, err := kgo.NewClient(append(c.KafkaOptions(), kgo.SeedBrokers(c.BootstrapServers()...))...)
 	if err != nil {
@@ -86,7 +87,9 @@ func checkDescribedBroker(t *testing.T, admin *kadm.Client) {
 
 // Some tools send back every config that is not read-only. Kafka refuses min.insync.replicas too.
 func checkRoundTrip(t *testing.T, client *kgo.Client) {
-	req := &kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1"}}}
+	req := &kmsg.DescribeConfigsRequest{
+		Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1"}},
+	}
 	resp, err := req.RequestWith(t.Context(), client)
 	if err != nil {
 		t.Fatal(err)
@@ -110,7 +113,8 @@ func checkKeystoreReload(t *testing.T, c *harness.Cluster, admin *kadm.Client) {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return alterBroker(t, admin, kadm.AlterConfig{Name: prefix + "keystore.location", Value: &location}, kadm.AlterConfig{Name: prefix + "key.password", Value: new("hush")},
+		return alterBroker(t, admin, kadm.AlterConfig{Name: prefix + "keystore.location", Value: &location},
+			kadm.AlterConfig{Name: prefix + "key.password", Value: new("hush")},
 			kadm.AlterConfig{Name: prefix + "truststore.location", Value: new(c.Secrets().PKI().Path(holder.Name, pki.CAFile))})
 	}
 	if err := install(pair.CertPEM, path); !errors.Is(err, kerr.InvalidRequest) {
@@ -124,7 +128,8 @@ func checkKeystoreReload(t *testing.T, c *harness.Cluster, admin *kadm.Client) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if want, _ := pem.Decode(pair.CertPEM); !slices.Equal(conn.(*tls.Conn).ConnectionState().PeerCertificates[0].Raw, want.Bytes) {
+	want, _ := pem.Decode(pair.CertPEM)
+	if !slices.Equal(conn.(*tls.Conn).ConnectionState().PeerCertificates[0].Raw, want.Bytes) {
 		t.Error("the broker still has its old certificate")
 	}
 	if err := install(slices.Concat(pair.KeyPEM, pair.CertPEM), path+".other"); !errors.Is(err, kerr.InvalidRequest) {

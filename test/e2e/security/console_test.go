@@ -78,7 +78,8 @@ func (v *visitor) await(path string, texts ...string) (page string) {
 
 func (v *visitor) logIn(name, password string, want int) (page string) {
 	v.t.Helper()
-	status, page := v.read(v.http.PostForm(v.base+"/login", url.Values{"name": {name}, "password": {password}, "next": {"/access"}}))
+	status, page := v.read(v.http.PostForm(v.base+"/login",
+		url.Values{"name": {name}, "password": {password}, "next": {"/access"}}))
 	if status != want {
 		v.t.Fatalf("login of %s: got %d, want %d:\n%s", name, status, want, page)
 	}
@@ -122,7 +123,10 @@ func secretsOf(t *testing.T, c *harness.Cluster, hmac []byte) map[string]string 
 	must(t, err)
 	admin, err := c.Secrets().Password()
 	must(t, err)
-	secrets := map[string]string{"a password": appPassword, "admin's password": admin, "the token key": "for-tests", "the HMAC": string(hmac), "a private key": "PRIVATE KEY"}
+	secrets := map[string]string{
+		"a password": appPassword, "admin's password": admin, "the token key": "for-tests",
+		"the HMAC": string(hmac), "a private key": "PRIVATE KEY",
+	}
 	all := slices.Collect(img.Value.ScramCredentials())
 	for i, s := range all { // the salt of a token is its id
 		secrets[fmt.Sprint("salt ", i)] = string(s.Salt)
@@ -131,7 +135,8 @@ func secretsOf(t *testing.T, c *harness.Cluster, hmac []byte) map[string]string 
 		all = append(all, token.Credentials...)
 	}
 	for i, s := range all {
-		secrets[fmt.Sprint("stored key ", i)], secrets[fmt.Sprint("server key ", i)] = string(s.StoredKey), string(s.ServerKey)
+		secrets[fmt.Sprint("stored key ", i)], secrets[fmt.Sprint("server key ",
+			i)] = string(s.StoredKey), string(s.ServerKey)
 	}
 	return secrets
 }
@@ -140,7 +145,10 @@ func secretsOf(t *testing.T, c *harness.Cluster, hmac []byte) map[string]string 
 func secretsIn(page string, secrets map[string]string) (names []string) {
 	page = html.UnescapeString(page)
 	for name, s := range secrets {
-		forms := []string{s, hex.EncodeToString([]byte(s)), base64.RawStdEncoding.EncodeToString([]byte(s)), base64.RawURLEncoding.EncodeToString([]byte(s))}
+		forms := []string{
+			s, hex.EncodeToString([]byte(s)), base64.RawStdEncoding.EncodeToString([]byte(s)),
+			base64.RawURLEncoding.EncodeToString([]byte(s)),
+		}
 		if slices.ContainsFunc(forms, func(form string) bool { return strings.Contains(page, form) }) {
 			names = append(names, name)
 		}
@@ -164,10 +172,14 @@ func startConsole(t *testing.T, c *harness.Cluster, viewers ...string) (p *harne
 		skiff(t, c, strings.Fields(strings.NewReplacer("CN=console", name, "'", "").Replace(grant))[1:]...)
 	}
 	c.AwaitAgreement(patience)
-	own, server := c.CA().Write(t.TempDir(), c.CA().Issue(pki.Client("console"))), c.CA().Write(t.TempDir(), c.CA().Issue(pki.Broker(99, "127.0.0.1")))
-	file := saveLines(t, filepath.Join(t.TempDir(), "console.properties"), "security.protocol=SSL", "tls.cert.file="+own.Cert, "tls.key.file="+own.Key, "tls.ca.file="+own.CA)
-	p = harness.StartProcess(t, exec.Command(harness.Binary(t), "console", "--controllers", c.Controllers()[0], "--command-config", file, "--timeout", "50s",
-		"--listen", "127.0.0.1:0", "--auth-sasl", "SCRAM-SHA-512", "--tls-cert", server.Cert, "--tls-key", server.Key), filepath.Join(t.TempDir(), "console.log"))
+	own, server := c.CA().Write(t.TempDir(), c.CA().Issue(pki.Client("console"))), c.CA().Write(t.TempDir(),
+		c.CA().Issue(pki.Broker(99, "127.0.0.1")))
+	file := saveLines(t, filepath.Join(t.TempDir(), "console.properties"),
+		"security.protocol=SSL", "tls.cert.file="+own.Cert, "tls.key.file="+own.Key, "tls.ca.file="+own.CA)
+	p = harness.StartProcess(t, exec.Command(harness.Binary(t),
+		"console", "--controllers", c.Controllers()[0], "--command-config", file, "--timeout", "50s",
+		"--listen", "127.0.0.1:0", "--auth-sasl", "SCRAM-SHA-512", "--tls-cert", server.Cert, "--tls-key", server.Key),
+		filepath.Join(t.TempDir(), "console.log"))
 	return p, regexp.MustCompile(`https://\S+`).FindString(p.AwaitLine(t, "https://"))
 }
 
@@ -184,7 +196,8 @@ func plantSecrets(t *testing.T, c *harness.Cluster) (secrets map[string]string, 
 	must(t, err)
 	expectOutput(t, c, "group reset billing orders --to-earliest --create")
 	expectOutput(t, c, "quota set user reader consumer_byte_rate=1048576")
-	expectOutput(t, c, "acl add --allow-principal User:reader --allow-principal User:stranger --operation read --topic orders")
+	expectOutput(t, c,
+		"acl add --allow-principal User:reader --allow-principal User:stranger --operation read --topic orders")
 	expectOutput(t, c, "acl add --allow-principal User:reader --operation describe-configs --cluster")
 	created := skiff(t, c, "token", "create", "--owner", "User:reader", "-o", "json")
 	var token struct {
@@ -207,20 +220,23 @@ func TestConsoleNeedsOnlyDescribeAndShowsNoSecret(t *testing.T) {
 
 	stranger := newVisitor(t, c, address)
 	stranger.logIn("reader", "wrong", http.StatusUnauthorized)
-	if page := stranger.logIn("stranger", appPassword, http.StatusForbidden) + stranger.await("/topics/orders", `action="/login"`); strings.Contains(page, "billing") || strings.Contains(page, "<nav") {
+	if page := stranger.logIn("stranger", appPassword, http.StatusForbidden) + stranger.await("/topics/orders",
+		`action="/login"`); strings.Contains(page, "billing") || strings.Contains(page, "<nav") {
 		t.Errorf("the login page shows the cluster:\n%s", page)
 	}
 
 	reader := newVisitor(t, c, address)
 	reader.logIn("reader", appPassword, http.StatusOK)
-	reader.await("/access", "Security is on.", tokenID, "1.0 MiB/s", "SCRAM-SHA-256", "<bdi>User:CN=admin</bdi>", "quorum node 101")
+	reader.await("/access", "Security is on.", tokenID, "1.0 MiB/s",
+		"SCRAM-SHA-256", "<bdi>User:CN=admin</bdi>", "quorum node 101")
 	recordPages := []string{"/topics/orders/records", "/topics/orders/records/0/0", "/topics/orders/records/0/0/value"}
 	for _, path := range recordPages {
 		reader.await(path, confidentialRecord)
 	}
 	reader.await("/groups/billing", "orders")
 	checkTwinIsTheReview(t, c, reader)
-	pages := reader.crawl("/", "/brokers/1", "/topics/orders/0", "/quorum", "/transactions", "/changes", "/search?q=orders")
+	pages := reader.crawl("/", "/brokers/1", "/topics/orders/0",
+		"/quorum", "/transactions", "/changes", "/search?q=orders")
 	if len(pages) < 20 {
 		t.Errorf("the links lead only to %q", slices.Sorted(maps.Keys(pages)))
 	}
@@ -233,7 +249,8 @@ func TestConsoleNeedsOnlyDescribeAndShowsNoSecret(t *testing.T) {
 	// The reader has filled the caches.
 	viewer := newVisitor(t, c, address)
 	viewer.logIn("viewer", appPassword, http.StatusOK)
-	if page := viewer.await("/access", "needs DescribeConfigs on the cluster", "No tokens."); strings.Contains(page, "MiB/s") {
+	if page := viewer.await("/access", "needs DescribeConfigs on the cluster",
+		"No tokens."); strings.Contains(page, "MiB/s") {
 		t.Errorf("a user without DescribeConfigs sees the quota:\n%s", page)
 	}
 	viewer.await(recordPages[0], "may not read the records")
@@ -243,7 +260,8 @@ func TestConsoleNeedsOnlyDescribeAndShowsNoSecret(t *testing.T) {
 		}
 	}
 
-	if code := console.Stop(t, syscall.SIGTERM); code != 0 || secretsIn(console.Output(), secrets) != nil || console.Line("login: user=viewer") == "" {
+	code := console.Stop(t, syscall.SIGTERM)
+	if code != 0 || secretsIn(console.Output(), secrets) != nil || console.Line("login: user=viewer") == "" {
 		t.Errorf("exit code %d, log:\n%s", code, console.Output())
 	}
 	checkOnlyTheViewerWasDenied(t, c)
@@ -289,7 +307,8 @@ func TestConsoleOfUpSecureNeedsALogin(t *testing.T) {
 	v.await("/access", "Security is on.")
 	v.read(v.http.PostForm(v.base+"/logout", nil))
 	v.await("/access", `action="/login"`)
-	if hint := "log in as admin, with the password in " + filepath.Join(c.Dir(), "admin.password"); !strings.Contains(c.Output(), hint) {
+	hint := "log in as admin, with the password in " + filepath.Join(c.Dir(), "admin.password")
+	if !strings.Contains(c.Output(), hint) {
 		t.Errorf("the output lacks %q:\n%s", hint, c.Output())
 	}
 }

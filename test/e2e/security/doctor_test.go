@@ -14,14 +14,19 @@ func TestDescribeOnTheClusterIsEnoughForDoctor(t *testing.T) {
 	skiff(t, c, "pki", "create", "--out", string(dir), "--clients", "monitor")
 	skiff(t, c, "topic", "create", "orders")
 	// A denial that waited for this timeout would fail the test run.
-	as := " --timeout 1h --controllers " + c.Controllers()[0] + " --command-config " + dir.Path("monitor", pki.ClientConfigFile)
-	allowed := []string{"explain orders-0", "explain broker 1", "explain orders --as-of 0s", "broker list", "broker describe 1", "reassign list", "history orders-0"}
+	as := " --timeout 1h --controllers " + c.Controllers()[0] +
+		" --command-config " + dir.Path("monitor", pki.ClientConfigFile)
+	allowed := []string{
+		"explain orders-0", "explain broker 1", "explain orders --as-of 0s",
+		"broker list", "broker describe 1", "reassign list", "history orders-0",
+	}
 	denied := []string{"security review", "quota list", "snapshot save " + t.TempDir() + "/saved --from " + c.Controllers()[0]}
 
 	for _, line := range append(allowed, "quota list", "topic list", "quorum status", "acl list") {
 		expectToolError(t, c, line+as, "User:CN=monitor may not call")
 	}
-	if out, err := c.Skiff(strings.Fields("doctor" + as)...); err == nil || !strings.Contains(out, "no ACL allows") || !strings.Contains(out, "skiff acl add") {
+	out, err := c.Skiff(strings.Fields("doctor" + as)...)
+	if err == nil || !strings.Contains(out, "no ACL allows") || !strings.Contains(out, "skiff acl add") {
 		t.Errorf("doctor without any right: %v\n%s", err, out)
 	}
 

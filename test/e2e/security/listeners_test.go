@@ -65,8 +65,13 @@ var (
 
 func TestKafkasSecuredListeners(t *testing.T) {
 	t.Parallel()
-	l := &listenerTest{T: t, own: pkitest.New(t), partner: pkitest.New(t), addresses: map[string]string{}, secrets: []string{"hunter2", "PRIVATE KEY", "LoginModule"}}
-	l.quorum = harness.Start(t, harness.Options{Controllers: 1, NoBrokers: true, Set: []string{"delegation.token.secret.key=hunter2-key", "log.level=trace"}})
+	l := &listenerTest{
+		T: t, own: pkitest.New(t), partner: pkitest.New(t), addresses: map[string]string{},
+		secrets: []string{"hunter2", "PRIVATE KEY", "LoginModule"},
+	}
+	l.quorum = harness.Start(t, harness.Options{
+		Controllers: 1, NoBrokers: true, Set: []string{"delegation.token.secret.key=hunter2-key", "log.level=trace"},
+	})
 	l.startBrokers(l.startProvider())
 	l.checkReplication()
 	l.checkPrincipals()
@@ -109,7 +114,9 @@ func (l *listenerTest) startProvider() string {
 func (l *listenerTest) bearer(audience string) sasl.Mechanism {
 	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: l.provider.TLS.PrivateKey}, nil)
 	l.check(err)
-	token, err := jwt.Signed(signer).Claims(map[string]any{"sub": "olga", "aud": audience, "exp": time.Now().Add(time.Hour).Unix()}).Serialize()
+	token, err := jwt.Signed(signer).Claims(map[string]any{
+		"sub": "olga", "aud": audience, "exp": time.Now().Add(time.Hour).Unix(),
+	}).Serialize()
 	l.check(err)
 	l.secrets = append(l.secrets, strings.Split(token, ".")[1:]...)
 	return oauth.Auth{Token: token}.AsMechanism()
@@ -126,24 +133,30 @@ func (l *listenerTest) startBrokers(keysURL string) {
 			l.check(os.WriteFile(filepath.Join(dir, name+"-ca.pem"), ca.CertPEM, 0o600))
 		}
 		file := filepath.Join(dir, "server.properties")
-		l.check(os.WriteFile(file, []byte(strings.NewReplacer("${DIR}", dir, "${KEYS}", keysURL).Replace(string(template))), 0o600))
+		l.check(os.WriteFile(file,
+			[]byte(strings.NewReplacer("${DIR}", dir, "${KEYS}", keysURL).Replace(string(template))), 0o600))
 		admin, err := freeport.Address()
 		l.check(err)
 		l.admins = append(l.admins, admin)
-		cmd := exec.Command(harness.Binary(l), "brokerd", "--config", file, "--node-id", fmt.Sprint(id), "--data-dir", filepath.Join(dir, "data"),
+		cmd := exec.Command(harness.Binary(l), "brokerd", "--config", file,
+			"--node-id", fmt.Sprint(id), "--data-dir", filepath.Join(dir, "data"),
 			"--controllers", l.quorum.Controllers()[0], "--set", "admin.listeners="+admin, "--set", "log.level=trace")
 		log := filepath.Join(dir, "broker.log")
 		l.logs = append(l.logs, log)
 		harness.StartProcess(l, cmd, log).AwaitLine(l, "ready for clients")
 	}
-	for _, match := range regexp.MustCompile(`(\w+)://([\d.:]+)`).FindAllStringSubmatch(skiff(l.T, l.quorum, "broker", "describe", "1", "-o", "json"), -1) {
+	for _, match := range regexp.MustCompile(`(\w+)://([\d.:]+)`).FindAllStringSubmatch(skiff(l.T, l.quorum,
+		"broker", "describe", "1", "-o", "json"), -1) {
 		l.addresses[match[1]] = match[2]
 	}
 }
 
 // client returns a franz-go client for a listener. config and mechanism may be nil.
 func (l *listenerTest) client(listener string, config *tls.Config, mechanism sasl.Mechanism) *kgo.Client {
-	options := []kgo.Opt{kgo.SeedBrokers(l.addresses[listener]), kgo.DialTLSConfig(config), kgo.RequestTimeoutOverhead(patience), kgo.UnknownTopicRetries(-1)}
+	options := []kgo.Opt{
+		kgo.SeedBrokers(l.addresses[listener]), kgo.DialTLSConfig(config),
+		kgo.RequestTimeoutOverhead(patience), kgo.UnknownTopicRetries(-1),
+	}
 	if mechanism != nil {
 		options = append(options, kgo.SASL(mechanism))
 	}
@@ -168,10 +181,12 @@ func (l *listenerTest) checkReplication() {
 	defer cancel()
 	client := l.client("SASL_SSL", l.own.ClientConfig(nil), plainAdmin)
 	for _, m := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} {
-		altered, err := kadm.NewClient(client).AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "ann", Mechanism: m, Iterations: 4096, Password: scramAnn.Pass}})
+		altered, err := kadm.NewClient(client).AlterUserSCRAMs(ctx, nil,
+			[]kadm.UpsertSCRAM{{User: "ann", Mechanism: m, Iterations: 4096, Password: scramAnn.Pass}})
 		l.check(errors.Join(err, altered.Error()))
 	}
-	_, err := kadm.NewClient(client).CreateTopic(ctx, 1, 2, map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}, "replicated")
+	_, err := kadm.NewClient(client).CreateTopic(ctx, 1, 2,
+		map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}, "replicated")
 	l.check(err)
 	// Both brokers have the topic after this, and so they also have the user.
 	l.check(client.ProduceSync(ctx, &kgo.Record{Topic: "replicated", Value: []byte("hello")}).FirstErr())
@@ -201,7 +216,8 @@ func (l *listenerTest) checkPrincipals() {
 		{"PARTNER", l.partner.ClientConfig(l.own.Issue(pki.Client("shop"))), nil, ""},
 		{"PARTNER", l.partner.ClientConfig(nil), nil, ""},
 	} {
-		resp, err := kmsg.NewPtrCreateDelegationTokenRequest().RequestWith(l.Context(), l.client(c.listener, c.config, c.mechanism).SeedBrokers()[0])
+		resp, err := kmsg.NewPtrCreateDelegationTokenRequest().RequestWith(l.Context(),
+			l.client(c.listener, c.config, c.mechanism).SeedBrokers()[0])
 		if (err != nil) != (c.want == "") || err == nil && (resp.ErrorCode != 0 || resp.PrincipalName != c.want) {
 			l.Errorf("login %d on %s: got %+v, %v; want %q", i, c.listener, resp, err, c.want)
 		}
@@ -217,7 +233,8 @@ func (l *listenerTest) checkPrincipals() {
 // checkKcat covers the repeated SCRAM nonce of old librdkafka versions.
 func (l *listenerTest) checkKcat() {
 	l.Run("kcat", func(t *testing.T) {
-		runProgram(t.Context(), t, "", "kcat", "-L", "-m", "90", "-b", l.addresses["SASL_PLAINTEXT"], "-X", "security.protocol=SASL_PLAINTEXT",
+		runProgram(t.Context(), t, "", "kcat", "-L", "-m", "90",
+			"-b", l.addresses["SASL_PLAINTEXT"], "-X", "security.protocol=SASL_PLAINTEXT",
 			"-X", "sasl.mechanism=SCRAM-SHA-256", "-X", "sasl.username=ann", "-X", "sasl.password="+scramAnn.Pass)
 	})
 }
@@ -229,7 +246,9 @@ func (l *listenerTest) checkTokens() {
 			l.Fatalf("got %v, want %v", kerr.ErrorForCode(code), want)
 		}
 	}
-	create := &kmsg.CreateDelegationTokenRequest{Version: 3, OwnerPrincipalType: kmsg.StringPtr("User"), OwnerPrincipalName: kmsg.StringPtr("ann")}
+	create := &kmsg.CreateDelegationTokenRequest{
+		Version: 3, OwnerPrincipalType: kmsg.StringPtr("User"), OwnerPrincipalName: kmsg.StringPtr("ann"),
+	}
 	token, err := create.RequestWith(ctx, admin)
 	l.check(err)
 	expect(token.ErrorCode, nil)
@@ -237,13 +256,16 @@ func (l *listenerTest) checkTokens() {
 	l.secrets = append(l.secrets, login.Pass)
 	holder := l.dial(login.AsSha512Mechanism())
 	for c, want := range map[*wire.Conn]error{
-		bob: kerr.DelegationTokenAuthorizationFailed, holder: kerr.DelegationTokenRequestNotAllowed, l.dial(login.AsSha256Mechanism()): kerr.DelegationTokenRequestNotAllowed,
+		bob: kerr.DelegationTokenAuthorizationFailed, holder: kerr.DelegationTokenRequestNotAllowed,
+		l.dial(login.AsSha256Mechanism()): kerr.DelegationTokenRequestNotAllowed,
 	} {
 		resp, err := create.RequestWith(ctx, c)
 		l.check(err)
 		expect(resp.ErrorCode, want)
 	}
-	for c, want := range map[*wire.Conn]error{ann: nil, bob: kerr.DelegationTokenOwnerMismatch, holder: kerr.DelegationTokenRequestNotAllowed} {
+	for c, want := range map[*wire.Conn]error{
+		ann: nil, bob: kerr.DelegationTokenOwnerMismatch, holder: kerr.DelegationTokenRequestNotAllowed,
+	} {
 		resp, err := (&kmsg.RenewDelegationTokenRequest{Version: 2, HMAC: token.HMAC, RenewTimeMillis: -1}).RequestWith(ctx, c)
 		l.check(err)
 		expect(resp.ErrorCode, want)
@@ -251,7 +273,9 @@ func (l *listenerTest) checkTokens() {
 	for c, want := range map[*wire.Conn][]byte{ann: token.HMAC, admin: {}, bob: nil} {
 		resp, err := (&kmsg.DescribeDelegationTokenRequest{Version: 3}).RequestWith(ctx, c)
 		l.check(err)
-		i := slices.IndexFunc(resp.TokenDetails, func(d kmsg.DescribeDelegationTokenResponseTokenDetail) bool { return d.TokenID == token.TokenID })
+		i := slices.IndexFunc(resp.TokenDetails, func(d kmsg.DescribeDelegationTokenResponseTokenDetail) bool {
+			return d.TokenID == token.TokenID
+		})
 		if (i < 0) != (want == nil) || i >= 0 && !bytes.Equal(resp.TokenDetails[i].HMAC, want) {
 			l.Errorf("got %+v, want the HMAC %#v", resp, want)
 		}
@@ -280,7 +304,8 @@ func (l *listenerTest) awaitRevoked(c *wire.Conn, mechanism sasl.Mechanism) {
 		return nil
 	})
 	l.Logf("closed after %s", time.Since(begun))
-	if _, err := l.dial(mechanism).Request(l.Context(), &kmsg.MetadataRequest{Version: 1}); !errors.Is(err, kerr.SaslAuthenticationFailed) {
+	if _, err := l.dial(mechanism).Request(l.Context(),
+		&kmsg.MetadataRequest{Version: 1}); !errors.Is(err, kerr.SaslAuthenticationFailed) {
 		l.Errorf("a new login got %v", err)
 	}
 }

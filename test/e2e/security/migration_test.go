@@ -47,14 +47,19 @@ func TestARunningClusterMovesToMutualTLS(t *testing.T) {
 	finish := m.startProducer()
 	for _, n := range m.Nodes() {
 		files, _ := m.issue(n)
-		m.configure(n, "tls.cert.file="+files.Cert, "tls.key.file="+files.Key, "tls.ca.file="+files.CA, "super.users=User:CN=admin", "tls.reload.interval.ms=3600000")
+		m.configure(n, "tls.cert.file="+files.Cert, "tls.key.file="+files.Key, "tls.ca.file="+files.CA,
+			"super.users=User:CN=admin", "tls.reload.interval.ms=3600000")
 		m.pids[n.Name] = n.PID
 	}
 
 	m.roll(localcluster.Quorum, "controller.tls=accept")
-	m.awaitPeers("the brokers count as plaintext peers", func(plaintext, unverified int32) bool { return plaintext >= 3 && unverified == 0 })
-	m.roll(localcluster.Broker, "controller.tls=required", "listeners=PLAINTEXT://ADDRESS,INTERNAL://127.0.0.1:0", "follower.listeners=PLAINTEXT,INTERNAL",
-		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:SSL", "listener.name.internal.ssl.client.auth=required", "inter.broker.listener.name=PLAINTEXT")
+	m.awaitPeers("the brokers count as plaintext peers", func(plaintext, unverified int32) bool {
+		return plaintext >= 3 && unverified == 0
+	})
+	m.roll(localcluster.Broker, "controller.tls=required",
+		"listeners=PLAINTEXT://ADDRESS,INTERNAL://127.0.0.1:0", "follower.listeners=PLAINTEXT,INTERNAL",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:SSL",
+		"listener.name.internal.ssl.client.auth=required", "inter.broker.listener.name=PLAINTEXT")
 	m.awaitPeers("all peers are verified", func(plaintext, unverified int32) bool { return plaintext+unverified == 0 })
 	m.roll(localcluster.Quorum, "controller.tls=required")
 	m.roll(localcluster.Broker, "inter.broker.listener.name=INTERNAL")
@@ -62,7 +67,8 @@ func TestARunningClusterMovesToMutualTLS(t *testing.T) {
 
 	plaintext := m.quorumClient(nil)
 	harness.Eventually(t, patience, "plaintext is refused", func() error {
-		if _, err := plaintext.QuorumStatus(t.Context(), m.Controllers()[0]); err == nil || !strings.Contains(client.Reason(err), "requires TLS") {
+		_, err := plaintext.QuorumStatus(t.Context(), m.Controllers()[0])
+		if err == nil || !strings.Contains(client.Reason(err), "requires TLS") {
 			return fmt.Errorf("got the error %w", err)
 		}
 		return nil
@@ -125,7 +131,8 @@ func (m *migration) configure(n localcluster.Node, lines ...string) {
 	path := filepath.Join(m.Dir(), "conf", n.Name+".properties")
 	text, err := os.ReadFile(path)
 	m.check(err)
-	m.check(os.WriteFile(path, fmt.Appendln(text, strings.ReplaceAll(strings.Join(lines, "\n"), "://ADDRESS", "://"+n.Addresses[0])), 0o600))
+	m.check(os.WriteFile(path,
+		fmt.Appendln(text, strings.ReplaceAll(strings.Join(lines, "\n"), "://ADDRESS", "://"+n.Addresses[0])), 0o600))
 }
 
 // roll restarts the nodes of a role one at a time, with more lines in their configuration.
@@ -155,7 +162,8 @@ func (m *migration) awaitHealthy() {
 			return err
 		}
 		for id := range int32(migratedPartitions) {
-			if isr, added := topics[migratedTopic].Partitions[id].ISR, m.producer.Reached()[id]-before[id]; len(isr) < 3 || added == 0 {
+			isr, added := topics[migratedTopic].Partitions[id].ISR, m.producer.Reached()[id]-before[id]
+			if len(isr) < 3 || added == 0 {
 				return fmt.Errorf("partition %d has the ISR %v and %d new records", id, isr, added)
 			}
 		}
@@ -178,7 +186,9 @@ func (m *migration) quorumClient(store *tlsfiles.Store) *client.Client {
 // awaitPeers waits for a condition on the sums of skiff_plaintext_peers and skiff_unverified_peers.
 func (m *migration) awaitPeers(what string, reached func(plaintext, unverified int32) bool) {
 	f := m.ca.Write(m.t.TempDir(), m.ca.Issue(pki.Client("admin")))
-	store, err := tlsfiles.Open(tlsfiles.Config{Key: tlsfiles.Source{File: f.Key}, Chain: tlsfiles.Source{File: f.Cert}, Trust: tlsfiles.Source{File: f.CA}}, nil)
+	store, err := tlsfiles.Open(tlsfiles.Config{
+		Key: tlsfiles.Source{File: f.Key}, Chain: tlsfiles.Source{File: f.Cert}, Trust: tlsfiles.Source{File: f.CA},
+	}, nil)
 	m.check(err)
 	admin := m.quorumClient(store)
 	harness.Eventually(m.t, patience, what, func() error {
@@ -188,7 +198,8 @@ func (m *migration) awaitPeers(what string, reached func(plaintext, unverified i
 			if err != nil {
 				return err
 			}
-			plaintext, unverified = plaintext+status.GetTls().GetPlaintextPeers(), unverified+status.GetTls().GetUnverifiedPeers()
+			plaintext, unverified = plaintext+status.GetTls().GetPlaintextPeers(), unverified+
+				status.GetTls().GetUnverifiedPeers()
 		}
 		if !reached(plaintext, unverified) {
 			return fmt.Errorf("%d plaintext and %d unverified peers", plaintext, unverified)
@@ -204,7 +215,10 @@ func (m *migration) renewBySignal(n localcluster.Node) {
 	m.check(syscall.Kill(m.pids[n.Name], syscall.SIGHUP))
 	harness.Eventually(m.t, patience, n.Name+" uses its new certificate", func() error {
 		status, err := m.Status(n.Name)
-		if err == nil && (len(status.TLS) == 0 || slices.ContainsFunc(status.TLS, func(s tlsfiles.Status) bool { return s.Certificate.Fingerprint != want })) {
+		if err == nil &&
+			(len(status.TLS) == 0 || slices.ContainsFunc(status.TLS, func(s tlsfiles.Status) bool {
+				return s.Certificate.Fingerprint != want
+			})) {
 			return fmt.Errorf("/status has %+v", status.TLS)
 		}
 		return err

@@ -17,10 +17,12 @@ import (
 // One round produces overheadRecords records of 1 KiB, and reads them overheadPasses times.
 const overheadRecords, overheadPasses = 200_000, 8
 
-// BenchmarkTLSOverhead runs the same load on an open cluster and on one with TLS, SASL and ACLs on every connection. The
-// clusters take turns, so that both see the same disturbances. It reports the servers' median CPU seconds per GB.
+// BenchmarkTLSOverhead runs the same load on an open cluster and on one with TLS, SASL and ACLs on every connection.
+// The clusters take turns, so that both see the same disturbances. It reports the servers' median CPU seconds per GB.
 func BenchmarkTLSOverhead(b *testing.B) {
-	clusters := []*harness.Cluster{harness.Start(b, harness.Options{Controllers: 1}), harness.Start(b, harness.Options{Controllers: 1, Secure: true})}
+	clusters := []*harness.Cluster{
+		harness.Start(b, harness.Options{Controllers: 1}), harness.Start(b, harness.Options{Controllers: 1, Secure: true}),
+	}
 	var produced, fetched [2][]float64
 	for round := 0; b.Loop(); round++ {
 		for i, c := range clusters {
@@ -46,7 +48,8 @@ func overheadRound(b *testing.B, c *harness.Cluster, topic string) (produce, fet
 			b.Fatal(err)
 		}
 	}
-	options := append(c.KafkaOptions(), kgo.SeedBrokers(c.BootstrapServers()...), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	options := append(c.KafkaOptions(), kgo.SeedBrokers(c.BootstrapServers()...),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	producer, err := kgo.NewClient(options...)
 	check(err)
 	defer producer.Close()

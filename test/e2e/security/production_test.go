@@ -15,7 +15,8 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-// productionSetup runs the section "A production setup" of docs/operate/security.md. It replaces only addresses and paths.
+// productionSetup runs the section "A production setup" of docs/operate/security.md.
+// It replaces only addresses and paths.
 type productionSetup struct {
 	t         *testing.T
 	dir       string
@@ -102,19 +103,23 @@ func startProduction(t *testing.T) *productionSetup {
 func TestProductionSetup(t *testing.T) {
 	t.Parallel()
 	p := startProduction(t)
-	if err := p.shell("skiff topic create payroll" + asAlice); err == nil || !strings.Contains(err.Error(), "TOPIC_AUTHORIZATION_FAILED") {
+	if err := p.shell("skiff topic create payroll" + asAlice); err == nil ||
+		!strings.Contains(err.Error(), "TOPIC_AUTHORIZATION_FAILED") {
 		t.Errorf("creating a topic without an ACL: %v", err)
 	}
 
 	certificates := pki.Directory(filepath.Join(p.dir, "pki"))
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	if got := saramaApp(ctx, t, appLogin{server: p.addresses["b1.example:9092"], tls: p.ca().ClientConfig(nil), scram: true}, "orders"); got != appValue {
+	got := saramaApp(ctx, t,
+		appLogin{server: p.addresses["b1.example:9092"], tls: p.ca().ClientConfig(nil), scram: true}, "orders")
+	if got != appValue {
 		t.Errorf("read %q, want %q", got, appValue)
 	}
 	for _, admin := range []string{"c1.example:9644", "b1.example:9645"} {
 		harness.Eventually(t, patience, "/metrics needs a certificate", func() error {
-			if err := localcluster.CheckHealth(ctx, "https://"+p.addresses[admin], "/metrics"); err == nil || !strings.Contains(err.Error(), "needs a client certificate") {
+			err := localcluster.CheckHealth(ctx, "https://"+p.addresses[admin], "/metrics")
+			if err == nil || !strings.Contains(err.Error(), "needs a client certificate") {
 				return errors.Join(errors.New("the request was not rejected"), err)
 			}
 			return nil

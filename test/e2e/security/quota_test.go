@@ -26,7 +26,8 @@ func TestQuotasSlowDownRealClients(t *testing.T) {
 	skiff(t, c, "quota", "set", "user", "admin", "producer_byte_rate=100000", "consumer_byte_rate=100000")
 	skiff(t, c, "topic", "create", "slow") // a broker that knows the topic also knows the quota
 	var throttled throttleCounter
-	client, err := kgo.NewClient(append(c.KafkaOptions(), kgo.SeedBrokers(c.BootstrapServers()...), kgo.WithHooks(&throttled), kgo.UnknownTopicRetries(-1),
+	client, err := kgo.NewClient(append(c.KafkaOptions(), kgo.SeedBrokers(c.BootstrapServers()...),
+		kgo.WithHooks(&throttled), kgo.UnknownTopicRetries(-1),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.DefaultProduceTopic("slow"))...)
 	if err != nil {
 		t.Fatal(err)

@@ -17,12 +17,14 @@ import (
 
 func TestABrokerIsNotReadyWhileItsCertificateIsExpired(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Secure: true, Controllers: 1, Brokers: 1, Set: []string{"tls.reload.interval.ms=100"}})
+	c := harness.Start(t,
+		harness.Options{Secure: true, Controllers: 1, Brokers: 1, Set: []string{"tls.reload.interval.ms=100"}})
 	holder := pki.Broker(1, "127.0.0.1", "::1", "localhost")
 	path := c.Secrets().PKI().Path(holder.Name, pki.KeystoreFile)
 	install := func(validity time.Duration) time.Time {
 		pair := c.CA().Issue(holder, pkitest.ExpiresIn(validity))
-		if err := errors.Join(os.WriteFile(path+".new", slices.Concat(pair.KeyPEM, pair.CertPEM), 0o600), os.Rename(path+".new", path)); err != nil {
+		if err := errors.Join(os.WriteFile(path+".new", slices.Concat(pair.KeyPEM, pair.CertPEM), 0o600),
+			os.Rename(path+".new", path)); err != nil {
 			t.Fatal(err)
 		}
 		return time.Now().Add(validity)

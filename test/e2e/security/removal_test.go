@@ -47,8 +47,10 @@ func (p *productionSetup) expect(script, failure string) {
 func (p *productionSetup) steal(holder string) string {
 	p.t.Helper()
 	p.expect(fmt.Sprintf("cp pki/%[1]s/%s %[1]s.pem", holder, pki.KeystoreFile), "")
-	saveLines(p.t, filepath.Join(p.dir, holder+".properties"), "security.protocol=SSL", "ssl.keystore.type=PEM", "ssl.truststore.type=PEM",
-		"ssl.keystore.location="+filepath.Join(p.dir, holder+".pem"), "ssl.truststore.location="+filepath.Join(p.dir, "pki", pki.CAFile))
+	saveLines(p.t, filepath.Join(p.dir, holder+".properties"),
+		"security.protocol=SSL", "ssl.keystore.type=PEM", "ssl.truststore.type=PEM",
+		"ssl.keystore.location="+filepath.Join(p.dir, holder+".pem"), "ssl.truststore.location="+
+			filepath.Join(p.dir, "pki", pki.CAFile))
 	return holder + ".properties"
 }
 
@@ -64,8 +66,12 @@ func (p *productionSetup) load(file string) *config.Client {
 // expectPages waits until the admin pages of a quorum node and of a broker respond with a status.
 func (p *productionSetup) expectPages(file string, want int) {
 	p.t.Helper()
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: p.load(file).BrokerTLS.ClientConfig("127.0.0.1")}, Timeout: patience}
-	for _, page := range []string{"c1.example:9644/metrics", "c1.example:9644/status", "b1.example:9645/metrics", "b1.example:9645/status"} {
+	client := &http.Client{
+		Transport: &http.Transport{TLSClientConfig: p.load(file).BrokerTLS.ClientConfig("127.0.0.1")}, Timeout: patience,
+	}
+	for _, page := range []string{
+		"c1.example:9644/metrics", "c1.example:9644/status", "b1.example:9645/metrics", "b1.example:9645/status",
+	} {
 		harness.Eventually(p.t, patience, fmt.Sprintf("%s responds to %s with %d", page, file, want), func() error {
 			resp, err := client.Get("https://" + p.localize(page))
 			if err == nil && resp.StatusCode != want {
@@ -95,7 +101,8 @@ func (p *productionSetup) openKafka(c *config.Client) (io.ReadCloser, error) {
 
 func (p *productionSetup) expectClosed(conn io.Reader) {
 	p.t.Helper()
-	if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
+	_, err := io.Copy(io.Discard, conn)
+	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
 		p.t.Errorf("the connection is still open: %v", err)
 	}
 }
@@ -186,9 +193,11 @@ func (p *productionSetup) replacedQuorumNodeHasNoPower() {
 	p.expect(save, "")
 	p.expect("mv pki/controller-103 old-103; skiff pki create --controllers 103@new3.example --node-dir /etc/skiff", "")
 	blocks := productionBlocks(p.t)
-	p.start(pki.Controller(103), 3, strings.NewReplacer("//c1.", "//new1.", "admin.listeners=c1.", "admin.listeners=new1.").Replace(blocks[1]), blocks[3])
+	p.start(pki.Controller(103), 3,
+		strings.NewReplacer("//c1.", "//new1.", "admin.listeners=c1.", "admin.listeners=new1.").Replace(blocks[1]), blocks[3])
 	p.expect("skiff quorum replace 103@new3.example:9093"+asAdmin, "")
 	p.expect(save, "refused our certificate")
-	p.expect("skiff snapshot save --overwrite new.snapshot --from c1.example:9093 --command-config "+p.steal("controller-103"), "")
+	p.expect("skiff snapshot save --overwrite new.snapshot --from c1.example:9093 --command-config "+
+		p.steal("controller-103"), "")
 	p.expect("skiff pki deny skiff://prod/controller/103"+asAdmin, "quorum node 103, which is running")
 }

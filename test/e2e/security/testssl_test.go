@@ -32,7 +32,8 @@ func scanFindings(results []scanResult) (findings []scanResult) {
 	}
 	for _, r := range results {
 		// The scanner has no client certificate, so it cannot run these two checks on ports that require one.
-		skipped := (r.ID == "secure_client_renego" || r.ID == "BREACH") && strings.HasSuffix(r.Finding, "authentication prevents this from being tested")
+		skipped := (r.ID == "secure_client_renego" || r.ID == "BREACH") &&
+			strings.HasSuffix(r.Finding, "authentication prevents this from being tested")
 		if !skipped && r.Severity != "OK" && r.Severity != "INFO" && !slices.Contains(notApplicable, r.ID) {
 			findings = append(findings, r)
 		}
@@ -53,7 +54,8 @@ func scanPort(t *testing.T, address, ca string) {
 	}
 	t.Parallel()
 	report := filepath.Join(t.TempDir(), "report.json")
-	out, exit := exec.CommandContext(t.Context(), *testssl, "--quiet", "--color", "0", "--warnings", "off", "--nodns", "none", "--add-ca", ca,
+	out, exit := exec.CommandContext(t.Context(), *testssl, "--quiet",
+		"--color", "0", "--warnings", "off", "--nodns", "none", "--add-ca", ca,
 		"--jsonfile", report, "-p", "-s", "-f", "-P", "-S", "-U", address).CombinedOutput()
 	var results []scanResult
 	data, err := os.ReadFile(report)

@@ -41,7 +41,8 @@ func TestUpSecurePrintsAKcatLineThatWorks(t *testing.T) {
 		expectToolError(t, c, command, "is not running")
 	}
 	c.Start() // the credentials must survive a restart
-	if out := runProgram(t.Context(), t, "", append(strings.Fields(line), "-m", "60")...); !strings.Contains(out, "broker 1 at "+c.BootstrapServers()[0]) {
+	out := runProgram(t.Context(), t, "", append(strings.Fields(line), "-m", "60")...)
+	if !strings.Contains(out, "broker 1 at "+c.BootstrapServers()[0]) {
 		t.Errorf("%s printed\n%s", line, out)
 	}
 }
@@ -50,7 +51,8 @@ func TestToolWorksWithACertificateOrAPassword(t *testing.T) {
 	t.Parallel()
 	c := startSecure(t, 1)
 	for _, line := range []string{
-		"topic create orders", "topic describe orders", "topic list --controllers " + c.Controllers()[0], "topic list --bootstrap-server " + c.BootstrapServers()[0],
+		"topic create orders", "topic describe orders", "topic list --controllers " + c.Controllers()[0],
+		"topic list --bootstrap-server " + c.BootstrapServers()[0],
 		"broker list", "group list", "feature list", "quota list", "reassign list", "config get topic orders",
 		"snapshot save " + filepath.Join(t.TempDir(), "saved") + " --from " + c.Controllers()[0],
 	} {
@@ -70,8 +72,10 @@ func TestToolWorksWithACertificateOrAPassword(t *testing.T) {
 	setPassword(t, c, "bob", strings.Fields(asOps)...)
 	expectOutput(t, c, "user list bob"+asOps, "SCRAM-SHA-256", "SCRAM-SHA-512")
 	expectOutput(t, c, "acl add --allow-principal User:bob --producer --topic orders"+asOps)
-	expectOutput(t, c, "acl remove --force --allow-principal User:bob --operation Create --topic orders"+asOps, "to create", "!to write")
-	expectOutput(t, c, "acl list --topic orders"+asOps, "allow User:bob from * to write topic literal orders", "!to create")
+	expectOutput(t, c, "acl remove --force --allow-principal User:bob --operation Create --topic orders"+asOps,
+		"to create", "!to write")
+	expectOutput(t, c, "acl list --topic orders"+asOps,
+		"allow User:bob from * to write topic literal orders", "!to create")
 	expectOutput(t, c, "user delete bob --dry-run -o json", "SCRAM-SHA-256", "SCRAM-SHA-512")
 	expectOutput(t, c, "user delete bob"+asOps)
 	expectToolError(t, c, "user delete bob", "no such credential")
@@ -88,7 +92,8 @@ func TestToolNeedsOnlyTheRightsOfKafkasTools(t *testing.T) {
 	expectOutput(t, c, "acl add --allow-principal User:alice --operation Alter,AlterConfigs --topic orders")
 	expectOutput(t, c, "acl add --allow-principal User:alice --operation Delete --group billing")
 	c.AwaitAgreement(patience)
-	asAlice := " --command-config " + passwordFile(t, c, "alice", appPassword) + " --bootstrap-server " + c.BootstrapServers()[0]
+	asAlice := " --command-config " + passwordFile(t, c, "alice", appPassword) +
+		" --bootstrap-server " + c.BootstrapServers()[0]
 
 	expectOutput(t, c, "group reset billing orders --to-earliest --create"+asAlice, "orders")
 	expectOutput(t, c, "group describe billing"+asAlice, "orders", "Empty")
@@ -109,11 +114,15 @@ func TestACLAddNamesTheBrokersThatIgnoreACLs(t *testing.T) {
 	t.Parallel()
 	for c, want := range map[*harness.Cluster]string{
 		startSecure(t, 1): "",
-		harness.Start(t, harness.Options{Controllers: 1, Brokers: 1}): "note: brokers [1] do not enforce ACLs, because they do not set authorizer.class.name\n",
+		harness.Start(t,
+			harness.Options{
+				Controllers: 1, Brokers: 1,
+			}): "note: brokers [1] do not enforce ACLs, because they do not set authorizer.class.name\n",
 	} {
 		harness.Eventually(t, patience, "the broker has reported", func() error {
 			var stderr strings.Builder
-			add := exec.Command(harness.Binary(t), "acl", "add", "--data", c.Dir(), "--allow-principal", "User:a", "--producer", "--topic", "t")
+			add := exec.Command(harness.Binary(t), "acl", "add", "--data", c.Dir(),
+				"--allow-principal", "User:a", "--producer", "--topic", "t")
 			add.Stderr = &stderr
 			if err := add.Run(); err != nil || stderr.String() != want {
 				return fmt.Errorf("got %q (%v), want %q", &stderr, fmt.Sprint(err), want)
@@ -126,7 +135,8 @@ func TestACLAddNamesTheBrokersThatIgnoreACLs(t *testing.T) {
 // The cluster is open, so a client without credentials can create a password.
 func TestReviewRemovesWhatAnIntruderLeft(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1, Set: []string{"delegation.token.secret.key=for-tests"}})
+	c := harness.Start(t,
+		harness.Options{Controllers: 1, Brokers: 1, Set: []string{"delegation.token.secret.key=for-tests"}})
 	setPassword(t, c, "mallory", "--bootstrap-server", c.BootstrapServers()[0])
 	setPassword(t, c, "alice")
 	expectOutput(t, c, "acl add --allow-principal User:* --operation All --topic *")
@@ -139,6 +149,7 @@ func TestReviewRemovesWhatAnIntruderLeft(t *testing.T) {
 	expectOutput(t, c, "security review"+before, "mallory", "trudy", "User:*", "!user alice", "!User:bob")
 	expectToolError(t, c, "security review --reset", "--reset needs --before")
 	expectOutput(t, c, "security review --reset"+before)
-	expectOutput(t, c, "security review", "!mallory", "!trudy", "!User:*", "SCRAM-SHA-256 of user alice", "SCRAM-SHA-512 of user alice", "User:bob")
+	expectOutput(t, c, "security review", "!mallory", "!trudy", "!User:*", "SCRAM-SHA-256 of user alice",
+		"SCRAM-SHA-512 of user alice", "User:bob")
 	expectOutput(t, c, "security review --reset --before 0s", "user alice", "User:bob")
 }

@@ -30,22 +30,26 @@ func TestATransactionNeedsOnlyTheRightsOfItsProducer(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	admin := kadm.NewClient(connect(c.KafkaOptions()...))
-	check(admin.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "carol", Mechanism: kadm.ScramSha512, Iterations: 4096, Password: "secret"}}))
+	check(admin.AlterUserSCRAMs(ctx, nil,
+		[]kadm.UpsertSCRAM{{User: "carol", Mechanism: kadm.ScramSha512, Iterations: 4096, Password: "secret"}}))
 	check(admin.CreateTopics(ctx, 2, 2, nil, "orders")) // one partition is led by the coordinator, and one is not
 	skiff(t, c, "acl", "add", "--principal", "User:carol", "--producer", "--topic", "orders", "--transactional-id", "shop")
 	login := kgo.SASL(scram.Auth{User: "carol", Pass: "secret"}.AsSha512Mechanism())
 	awaitVisibleTopics(ctx, t, connect(c.TLSDialer(), login), "orders")
 
-	if _, _, err := connect(c.TLSDialer(), login, kgo.TransactionalID("bank")).ProducerID(ctx); !errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
+	if _, _, err := connect(c.TLSDialer(), login, kgo.TransactionalID("bank")).ProducerID(ctx); !errors.Is(err,
+		kerr.TransactionalIDAuthorizationFailed) {
 		t.Errorf("another transactional id: %v", err)
 	}
-	producer := connect(c.TLSDialer(), login, kgo.TransactionalID("shop"), kgo.DefaultProduceTopic("orders"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+	producer := connect(c.TLSDialer(), login, kgo.TransactionalID("shop"),
+		kgo.DefaultProduceTopic("orders"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	for _, value := range []string{"aborted", "committed"} {
 		check(nil, producer.BeginTransaction())
 		check(producer.ProduceSync(ctx, kgo.StringRecord(value), kgo.StringRecord(value)).First())
 		check(nil, producer.EndTransaction(ctx, value == "committed"))
 	}
-	consumer := connect(append(c.KafkaOptions(), kgo.ConsumeTopics("orders"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
+	consumer := connect(append(c.KafkaOptions(), kgo.ConsumeTopics("orders"),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
 	for read := map[int32]bool{}; len(read) < 2; {
 		fetched := consumer.PollFetches(ctx)
 		check(nil, fetched.Err())

@@ -57,7 +57,8 @@ const kept = 3
 // archiveImage is an image with some topics, so that it takes several writes.
 func archiveImage(offset int64) (*fsm.Image, error) {
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: fsm.UUID{9}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{1}}.Proto(), NextMetadataOffset: offset,
+		ClusterId: fsm.UUID{9}.String(),
+		Lineage:   fsm.LineageID{Number: 1, UUID: fsm.UUID{1}}.Proto(), NextMetadataOffset: offset,
 	})
 	if err != nil {
 		return nil, err
@@ -66,11 +67,13 @@ func archiveImage(offset int64) (*fsm.Image, error) {
 	var records []*metadatav1.Record
 	for i := range 30 {
 		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
-			ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER, Key: "key." + strconv.Itoa(i), Value: &value,
+			ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER, Key: "key." +
+				strconv.Itoa(i), Value: &value,
 		}}})
 	}
 	img, _, err = fsm.FoldBatches(img, []*metadatav1.Batch{{
-		TimeMs: 1, RequestId: make([]byte, 16), Cause: &metadatav1.Cause{Principal: "test"}, Reason: &metadatav1.Reason{Code: "test"}, Records: records,
+		TimeMs: 1, RequestId: make([]byte,
+			16), Cause: &metadatav1.Cause{Principal: "test"}, Reason: &metadatav1.Reason{Code: "test"}, Records: records,
 	}}, 1)
 	return img, err
 }

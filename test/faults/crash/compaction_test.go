@@ -44,7 +44,9 @@ func lastValues(t testing.TB, dir string) (last map[string]string, records int) 
 	}
 	last = map[string]string{}
 	for offset := l.StartOffset(); offset < l.EndOffset(); {
-		info, err := l.ReadWith(partlog.ReadRequest{Offset: offset, MaxBytes: 1000, UpTo: math.MaxInt64, MinOneBatch: true, SkipEmpty: true})
+		info, err := l.ReadWith(partlog.ReadRequest{
+			Offset: offset, MaxBytes: 1000, UpTo: math.MaxInt64, MinOneBatch: true, SkipEmpty: true,
+		})
 		if err != nil || info.NextOffset <= offset {
 			t.Fatalf("read at %d: %+v, %v", offset, info, err)
 		}

@@ -182,7 +182,8 @@ func (q *lagging) change() {
 			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 10000 + uint32(id)}},
 		}
 		ctx, cancel := context.WithTimeout(q.t.Context(), patience)
-		_, offset, err := active.Do(ctx, q.leader().Loop(), controller.RegisterBroker, req, &metadatav1.Cause{Principal: "test"}, uuid)
+		_, offset, err := active.Do(ctx, q.leader().Loop(),
+			controller.RegisterBroker, req, &metadatav1.Cause{Principal: "test"}, uuid)
 		cancel()
 		if err != nil {
 			q.t.Fatal(err)

@@ -58,7 +58,8 @@ func (s survivorDisk) findOldStore(dir string) error {
 		return err
 	}
 	for _, at := range append(moved, filepath.Join(dir, "n1")) {
-		if state, err := raftstore.ReadDisk(at); err == nil && state.Trouble == nil && state.Image.Digest() == s.image.Digest() {
+		state, err := raftstore.ReadDisk(at)
+		if err == nil && state.Trouble == nil && state.Image.Digest() == s.image.Digest() {
 			return nil
 		}
 	}
@@ -66,7 +67,8 @@ func (s survivorDisk) findOldStore(dir string) error {
 }
 
 func recoverSurvivor(ctx context.Context, dir string) (bootstrap.Recovered, error) {
-	return bootstrap.Recover(ctx, quorumCreation{nodes: 1}.voters(), bootstrap.Recovery{Lost: []int32{102}}, bootstrap.Options{Dial: dialNodes(dir)})
+	return bootstrap.Recover(ctx, quorumCreation{nodes: 1}.voters(),
+		bootstrap.Recovery{Lost: []int32{102}}, bootstrap.Options{Dial: dialNodes(dir)})
 }
 
 // check repeats the recovery. The old store must exist before and after that. completed is the result of the first
@@ -87,7 +89,8 @@ func (s survivorDisk) check(t testing.TB, dir string, completed fsm.LineageID) {
 	}
 	awaitClaim(ctx, t, node, done.Result)
 	ancestors := node.Image().Lineage().Ancestors
-	if want := (fsm.Ancestor{UUID: s.image.Lineage().ID.UUID, ForkOffset: s.image.NextOffset()}); ancestors[len(ancestors)-1] != want {
+	want := (fsm.Ancestor{UUID: s.image.Lineage().ID.UUID, ForkOffset: s.image.NextOffset()})
+	if ancestors[len(ancestors)-1] != want {
 		t.Errorf("the new lineage continues %v, want %v", ancestors, want)
 	}
 	_, err = os.Stat(filepath.Join(dir, "n1", "recovery-"+done.PlanID.String()+".json"))

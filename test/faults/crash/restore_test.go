@@ -58,7 +58,8 @@ func runNode(ctx context.Context, dir, name string, opened chan<- *quorum.Node) 
 		return errors.Join(err, listener.Close())
 	}
 	node, err := quorum.Open(quorum.Config{
-		NodeID: 100 + int32(name[1]-'0'), DataDir: filepath.Join(dir, name), Advertised: quorum.Endpoint{Host: name, Port: 9093},
+		NodeID: 100 + int32(name[1]-'0'), DataDir: filepath.Join(dir,
+			name), Advertised: quorum.Endpoint{Host: name, Port: 9093},
 		Defaults: controller.KafkaDefaults(), Dial: dialNodes(dir),
 	}, listener)
 	if err != nil {
@@ -134,7 +135,8 @@ func (b quorumCreation) scenario() crash.Scenario {
 		Command:  func(dir string) *exec.Cmd { return process("node", dir, "n1") },
 		Patience: creationTimeout,
 		Drive: func(ctx context.Context, t testing.TB, dir string) {
-			if _, err := b.make(ctx, dir); err != nil && ctx.Err() == nil && !strings.Contains(err.Error(), "repeat the command") {
+			_, err := b.make(ctx, dir)
+			if err != nil && ctx.Err() == nil && !strings.Contains(err.Error(), "repeat the command") {
 				t.Errorf("the first attempt: %v", err)
 			}
 		},
@@ -172,7 +174,8 @@ func awaitClaim(ctx context.Context, t testing.TB, node *quorum.Node, done boots
 	for {
 		if img := node.Image(); img != nil && img.ClaimOffset() >= 0 {
 			if img.Lineage().ID != done.Lineage || img.ClusterID() != done.ClusterID {
-				t.Errorf("cluster %s, lineage %s; the command said %s, %s", img.ClusterID(), img.Lineage().ID, done.ClusterID, done.Lineage)
+				t.Errorf("cluster %s, lineage %s; the command said %s, %s",
+					img.ClusterID(), img.Lineage().ID, done.ClusterID, done.Lineage)
 			}
 			if err := fsm.Check(img); err != nil {
 				t.Error(err)

@@ -21,7 +21,8 @@ func saved(dir string) string { return filepath.Join(dir, "x.snapshot") }
 
 // saveFrom saves a snapshot from the broker data directory dir, into the same directory.
 func saveFrom(dir string, said io.Writer) error {
-	if code := cli.Main([]string{"snapshot", "save", saved(dir), "--data-dir", dir, "--overwrite"}, io.Discard, said); code != 0 {
+	code := cli.Main([]string{"snapshot", "save", saved(dir), "--data-dir", dir, "--overwrite"}, io.Discard, said)
+	if code != 0 {
 		return fmt.Errorf("exit code %d", code)
 	}
 	return nil

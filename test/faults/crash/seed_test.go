@@ -56,7 +56,8 @@ func newJoining(t testing.TB, dir string) *joining {
 	leader := startNode(t, dir, "n2")
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	if _, err := bootstrap.Init(ctx, []bootstrap.Voter{{NodeID: 102, Address: "n2:9093"}}, bootstrap.Options{Dial: dialNodes(dir)}); err != nil {
+	if _, err := bootstrap.Init(ctx, []bootstrap.Voter{{NodeID: 102, Address: "n2:9093"}},
+		bootstrap.Options{Dial: dialNodes(dir)}); err != nil {
 		t.Fatal(err)
 	}
 	tool, err := client.New(client.Config{Controllers: []string{"n2:9093"}, Dial: dialNodes(dir)})

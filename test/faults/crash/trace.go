@@ -161,8 +161,10 @@ func (t *tracer) enter(file string) {
 // counts reports whether the thread enters a call of the kind. If the call is on a file, it returns its link in /proc.
 func (t *tracer) counts(tid int) (file string, ok bool) {
 	var info [syscallInfoBytes]byte
-	_, _, errno := syscall.RawSyscall6(syscall.SYS_PTRACE, ptraceGetSyscallInfo, uintptr(tid), uintptr(len(info)), uintptr(unsafe.Pointer(&info[0])), 0, 0)
-	if errno != 0 || info[0] != syscallInfoEntry || !slices.Contains(t.call.syscalls, binary.NativeEndian.Uint64(info[24:])) {
+	_, _, errno := syscall.RawSyscall6(syscall.SYS_PTRACE, ptraceGetSyscallInfo,
+		uintptr(tid), uintptr(len(info)), uintptr(unsafe.Pointer(&info[0])), 0, 0)
+	if errno != 0 || info[0] != syscallInfoEntry ||
+		!slices.Contains(t.call.syscalls, binary.NativeEndian.Uint64(info[24:])) {
 		return "", false
 	}
 	if !t.call.onFile {

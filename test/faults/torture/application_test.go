@@ -37,11 +37,13 @@ func (s *stage) startApplications(admin *kadm.Client) (apps []*application, stop
 	apps = []*application{{name: "acks=all", round: writeEverywhere}}
 	for _, id := range s.idsForEveryBroker(admin.FindGroupCoordinators) {
 		apps = append(apps, &application{name: "group " + id, round: readAndCommit, options: []kgo.Opt{
-			kgo.ConsumerGroup(id), kgo.ConsumeTopics(steady.name), kgo.DisableAutoCommit(), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+			kgo.ConsumerGroup(id), kgo.ConsumeTopics(steady.name),
+			kgo.DisableAutoCommit(), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		}})
 	}
 	for _, id := range s.idsForEveryBroker(admin.FindTxnCoordinators) {
-		apps = append(apps, &application{name: "transaction " + id, round: transact, options: []kgo.Opt{kgo.TransactionalID(id)}})
+		apps = append(apps,
+			&application{name: "transaction " + id, round: transact, options: []kgo.Opt{kgo.TransactionalID(id)}})
 	}
 	return s.start(apps...)
 }
@@ -56,13 +58,14 @@ func (s *stage) start(apps ...*application) (_ []*application, stop func()) {
 	return apps, func() { cancel(); running.Wait() }
 }
 
-// impatientClient bootstraps from the healthy brokers, as through a load balancer. franz-go keeps asking its seeds in turn,
-// and a frozen one would cost two timeouts each time.
+// impatientClient bootstraps from the healthy brokers, as through a load balancer. franz-go keeps asking its seeds in
+// turn, and a frozen one would cost two timeouts each time.
 func (s *stage) impatientClient() []kgo.Opt {
 	seeds := slices.Delete(s.cluster.BootstrapServers(), victimID-1, victimID)
 	return []kgo.Opt{
 		kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
-		kgo.DialTimeout(clientTimeout), kgo.RequestTimeoutOverhead(clientTimeout), kgo.ProduceRequestTimeout(clientTimeout / 10),
+		kgo.DialTimeout(clientTimeout), kgo.RequestTimeoutOverhead(clientTimeout),
+		kgo.ProduceRequestTimeout(clientTimeout / 10),
 		kgo.FetchMaxWait(clientTimeout / 10), kgo.MetadataMinAge(2 * pollInterval), kgo.DisableClientMetrics(),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 2 * pollInterval }),
 	}
@@ -111,8 +114,8 @@ func (a *application) run(ctx context.Context) {
 	}
 }
 
-// runRound asks for the list of brokers while a round is overdue. Otherwise franz-go retries a frozen coordinator for 30 s,
-// because its port still accepts connections.
+// runRound asks for the list of brokers while a round is overdue. Otherwise franz-go retries a frozen coordinator for
+// 30 s, because its port still accepts connections.
 func (a *application) runRound(ctx context.Context, client *kgo.Client) error {
 	var asking sync.WaitGroup
 	defer asking.Wait()

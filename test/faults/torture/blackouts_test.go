@@ -28,10 +28,11 @@ import (
 // SeedFlag is shared with the tests in package torture_test, whose TestMain replaces 0.
 var SeedFlag = flag.Uint64("seed", 1, "seed of the schedule and the workload; 0 picks a new one")
 
-var blackouts = flag.Int("blackouts", 0, "number of power cuts of all brokers on each file system; see `make long SUITE=blackouts`")
+var blackouts = flag.Int("blackouts", 0,
+	"number of power cuts of all brokers on each file system; see `make long SUITE=blackouts`")
 
-// TestDurableTopicsSurviveManyBlackouts cuts the power of all brokers at once, while the records and the transactions of a
-// run go on. Before each cut, it changes the logs in another way.
+// TestDurableTopicsSurviveManyBlackouts cuts the power of all brokers at once, while the records and the transactions
+// of a run go on. Before each cut, it changes the logs in another way.
 func TestDurableTopicsSurviveManyBlackouts(t *testing.T) {
 	if *blackouts == 0 {
 		t.Skip("run `make long SUITE=blackouts`")
@@ -159,7 +160,8 @@ func (r *room) deleteRecords() {
 	r.acked["t"] = acked[len(acked)/2:]
 }
 
-// checkReplicasAreEqual compares the segments of a topic on all brokers. The load goes on, so they may end at different places.
+// checkReplicasAreEqual compares the segments of a topic on all brokers.
+// The load goes on, so they may end at different places.
 func (r *room) checkReplicasAreEqual(topic string) {
 	described, err := r.views["b1"].Topic(r.t.Context(), topic)
 	r.must(err)
@@ -179,7 +181,8 @@ func (r *room) checkReplicasAreEqual(topic string) {
 		}
 		slices.SortFunc(logs, func(a, b []byte) int { return len(a) - len(b) })
 		if len(logs[0]) == 0 || !bytes.HasPrefix(logs[1], logs[0]) || !bytes.HasPrefix(logs[2], logs[1]) {
-			r.t.Errorf("I14: the replicas of %s-%d differ; they have %d, %d and %d bytes", topic, p.Partition, len(logs[0]), len(logs[1]), len(logs[2]))
+			r.t.Errorf("I14: the replicas of %s-%d differ; they have %d, %d and %d bytes",
+				topic, p.Partition, len(logs[0]), len(logs[1]), len(logs[2]))
 		}
 	}
 }

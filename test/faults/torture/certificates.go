@@ -52,8 +52,8 @@ func (r *run) workloadLogin(cluster *harness.Cluster) []kgo.Opt {
 	return []kgo.Opt{dialer, kgo.SASL(scram.Auth{User: workloadUser, Pass: workloadPassword}.AsSha512Mechanism())}
 }
 
-// dialUntilValid reports the invalid certificate of an outage like a refused connection. The client then retries, instead
-// of failing its records.
+// dialUntilValid reports the invalid certificate of an outage like a refused connection. The client then retries,
+// instead of failing its records.
 func (r *run) dialUntilValid(ctx context.Context, _, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
@@ -121,7 +121,8 @@ func checkLoaded(cluster *harness.Cluster, n localcluster.Node) error {
 		holder = pki.Controller(n.ID).Name
 	}
 	files, err := tlsfiles.Open(tlsfiles.Config{
-		Key: tlsfiles.Source{File: dir.Path(holder, pki.KeystoreFile)}, Trust: tlsfiles.Source{File: dir.Path(holder, pki.CAFile)},
+		Key:   tlsfiles.Source{File: dir.Path(holder, pki.KeystoreFile)},
+		Trust: tlsfiles.Source{File: dir.Path(holder, pki.CAFile)},
 	}, nil)
 	if err != nil {
 		return err

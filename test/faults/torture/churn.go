@@ -110,7 +110,8 @@ func requestContext(rng *rand.Rand) *controllerv1.RequestContext {
 		id[i] = byte(rng.Uint32())
 	}
 	return &controllerv1.RequestContext{
-		RequestId: id, TimeoutMs: churnTimeout.Milliseconds(), Cause: &metadatav1.Cause{Principal: "User:torture", RequestKind: "churn"},
+		RequestId: id, TimeoutMs: churnTimeout.Milliseconds(),
+		Cause: &metadatav1.Cause{Principal: "User:torture", RequestKind: "churn"},
 	}
 }
 
@@ -126,7 +127,8 @@ func create(ctx context.Context, c *client.Client, rc *controllerv1.RequestConte
 }
 
 func remove(ctx context.Context, c *client.Client, rc *controllerv1.RequestContext, name string) records.Outcome {
-	resp, err := c.DeleteTopics(ctx, &controllerv1.DeleteTopicsRequest{Context: rc, Topics: []*controllerv1.DeletableTopic{{Name: name}}})
+	resp, err := c.DeleteTopics(ctx,
+		&controllerv1.DeleteTopicsRequest{Context: rc, Topics: []*controllerv1.DeletableTopic{{Name: name}}})
 	if err != nil || len(resp.GetTopics()) != 1 {
 		return outcome(err)
 	}
@@ -153,7 +155,8 @@ func topicOutcome(e *controllerv1.Error) records.Outcome {
 	switch {
 	case e == nil:
 		return records.Done
-	case e.GetCode() == controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS, e.GetCode() == controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION:
+	case e.GetCode() == controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS,
+		e.GetCode() == controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION:
 		return records.Refused
 	case e.GetCode() == controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN:
 		return records.Unknown
@@ -166,7 +169,8 @@ func topicOutcome(e *controllerv1.Error) records.Outcome {
 func (c *churn) findAll(ctx context.Context, s *system) error {
 	for i, node := range s.ofRole(localcluster.Broker) {
 		for n := range churnNames {
-			op := records.TopicOp{Client: churners + i, Name: fmt.Sprintf("churn-%d", n), Verb: records.Find, Outcome: records.Done, Call: c.now()}
+			op := records.TopicOp{Client: churners + i, Name: fmt.Sprintf("churn-%d",
+				n), Verb: records.Find, Outcome: records.Done, Call: c.now()}
 			topic, err := s.views[node.Name].Topic(ctx, op.Name)
 			op.Return, op.ID = c.now(), topic.TopicID
 			switch {

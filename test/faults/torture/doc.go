@@ -18,5 +18,6 @@
 // A run can follow a script instead of a schedule, with the same clients and checks. The scripts are the outages, which
 // last until doctor has named them, and the orders of power cuts that leave only one complete copy.
 //
-// [RunMistakes] is a second kind of run. Its faults are the mistakes of an operator, such as a wrong id, address or clock.
+// [RunMistakes] is a second kind of run.
+// Its faults are the mistakes of an operator, such as a wrong id, address or clock.
 package torture

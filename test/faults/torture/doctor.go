@@ -58,7 +58,8 @@ func (i *incident) String() string {
 	if i.wrong != nil {
 		text += fmt.Sprintf("    %s: %v\n", Misdiagnosed, i.wrong)
 	}
-	return text + i.answer + fmt.Sprintf("    %d diagnoses were due; doctor exited with 0 again %v after the repair", i.due, tenths(i.healthyAfter))
+	return text + i.answer + fmt.Sprintf("    %d diagnoses were due; doctor exited with 0 again %v after the repair",
+		i.due, tenths(i.healthyAfter))
 }
 
 func tenths(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }
@@ -117,7 +118,8 @@ func (e *examiner) examine(ctx context.Context) {
 	e.mu.Unlock()
 	after := e.prober.state()
 	if wrong != nil && d.isDue(after) {
-		after = e.prober.probe(context.WithoutCancel(ctx), confirmTimeout) // the cluster may have recovered before doctor looked
+		// The cluster may have recovered before doctor looked.
+		after = e.prober.probe(context.WithoutCancel(ctx), confirmTimeout)
 	}
 	if ctx.Err() != nil {
 		return
@@ -133,12 +135,14 @@ func (e *examiner) examine(ctx context.Context) {
 	if d.isDue(after) {
 		i.due++
 		if wrong != nil && i.wrong == nil {
-			i.wrong = fmt.Errorf("%s: the prober has failed for %v (%w), but %w:\n%s", i.name(), tenths(failing), after.err, wrong, d.output)
+			i.wrong = fmt.Errorf("%s: the prober has failed for %v (%w), but %w:\n%s",
+				i.name(), tenths(failing), after.err, wrong, d.output)
 		}
 	}
 }
 
-// awaitDiagnosis waits for a diagnosis that began after the prober had failed for hold, and failingLeast after this call.
+// awaitDiagnosis waits for a diagnosis that began after the prober had failed for hold, and failingLeast after this
+// call.
 func (e *examiner) awaitDiagnosis(ctx context.Context, hold time.Duration) error {
 	injected := time.Now()
 	rest(ctx, hold)
@@ -189,15 +193,16 @@ func (e *examiner) failures() []*incident {
 	return slices.DeleteFunc(slices.Clone(e.incidents), func(i *incident) bool { return i.worst.err == nil })
 }
 
-// doctor returns a function that runs `skiff doctor`. It does not pass the cluster's directory, because `skiff up` would
-// tell doctor the fault.
+// doctor returns a function that runs `skiff doctor`. It does not pass the cluster's directory, because `skiff up`
+// would tell doctor the fault.
 func (s *stage) doctor(binary string, secure bool) func(context.Context) diagnosis {
 	args := []string{"--controllers", strings.Join(s.cluster.Controllers(), ",")}
 	if secure {
 		dir, path := s.cluster.Secrets().PKI(), filepath.Join(s.cluster.Dir(), monitor+".properties")
 		s.skiff("pki", "--out", string(dir), "create", "--clients", monitor)
 		s.skiff("acl", "add", "--allow-principal", "User:CN="+monitor, "--operation", "describe", "--cluster")
-		s.must(os.WriteFile(path, fmt.Appendf(nil, "security.protocol=SSL\nssl.keystore.type=PEM\nssl.keystore.location=%s\ntls.ca.file=%s\n",
+		s.must(os.WriteFile(path, fmt.Appendf(nil,
+			"security.protocol=SSL\nssl.keystore.type=PEM\nssl.keystore.location=%s\ntls.ca.file=%s\n",
 			dir.Path(monitor, pki.KeystoreFile), dir.Path(monitor, pki.CAFile)), 0o600))
 		args = append(args, "--command-config", path)
 	}

@@ -12,12 +12,14 @@ import (
 )
 
 var (
-	hold     = flag.Duration("hold", 0, "how long the prober must fail in each outage; 0 ends an outage when doctor has named it")
+	hold = flag.Duration("hold", 0,
+		"how long the prober must fail in each outage; 0 ends an outage when doctor has named it")
 	only     = flag.String("outages", "", "regular expression that selects outages by name")
 	clusters = flag.Int("clusters", 5, "number of clusters that share the outages")
 )
 
-// play runs a script under the load and the checks of a torture run. The load is lower, because several runs share the machine.
+// play runs a script under the load and the checks of a torture run.
+// The load is lower, because several runs share the machine.
 func play(t *testing.T, o Options, script func(*stage)) {
 	t.Helper()
 	o.script, o.slowdown = script, 8
@@ -33,7 +35,8 @@ func play(t *testing.T, o Options, script func(*stage)) {
 
 // TestDoctorNamesWhatMakesAClientFail is what `make long SUITE=outages` runs.
 func TestDoctorNamesWhatMakesAClientFail(t *testing.T) {
-	// All timeouts keep their defaults, because they decide what doctor can know after 15 s. A restarted broker soon leads again.
+	// All timeouts keep their defaults, because they decide what doctor can know after 15 s.
+	// A restarted broker soon leads again.
 	o := Options{Secure: true, Set: []string{"leader.imbalance.check.interval.seconds=1"}}
 	selected, list := regexp.MustCompile(*only), outages()
 	todo := make(chan outage, len(list))
@@ -82,7 +85,9 @@ func TestTheExaminerFindsADoctorThatIsWrong(t *testing.T) {
 		{"names the broker", diagnosisDelayMax, blame("broker 2 is fenced"), true},
 	} {
 		failure, now := errors.New("timed out"), time.Now()
-		p := &prober{round: func(context.Context, uint32) error { return failure }, last: probe{err: failure, ended: now, since: now.Add(-c.failing)}}
+		p := &prober{round: func(context.Context, uint32) error { return failure }, last: probe{
+			err: failure, ended: now, since: now.Add(-c.failing),
+		}}
 		e := newExaminer(p, func(context.Context) diagnosis { c.answer.began = now; return c.answer }, t.Logf)
 		e.expect("kill b2", site{2})
 		e.examine(t.Context())
@@ -132,7 +137,8 @@ func TestTheCheckOfADiagnosisFindsWrongOnes(t *testing.T) {
 		}
 	}
 	d, failed := diagnosis{began: time.Now()}, errors.New("failed")
-	if !d.isDue(probe{err: failed, since: d.began.Add(-15 * time.Second)}) || d.isDue(probe{err: failed, since: d.began.Add(-14 * time.Second)}) {
+	if !d.isDue(probe{err: failed, since: d.began.Add(-15 * time.Second)}) ||
+		d.isDue(probe{err: failed, since: d.began.Add(-14 * time.Second)}) {
 		t.Error("a diagnosis is not due after exactly 15 s")
 	}
 }

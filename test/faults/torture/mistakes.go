@@ -59,7 +59,8 @@ func RunMistakes(t testing.TB, o MistakeOptions) {
 			continue
 		}
 		if err := r.try(i+1, catalog[i%len(catalog)], rand.New(rand.NewPCG(o.Seed, uint64(i+1))), o.Longest); err != nil {
-			t.Fatalf("%v\nrepeat it with: make long SUITE=mistakes SEED=%d MISTAKES=%d ARGS=-skip-mistakes=%d", err, o.Seed, i+1, i)
+			t.Fatalf("%v\nrepeat it with: make long SUITE=mistakes SEED=%d MISTAKES=%d ARGS=-skip-mistakes=%d",
+				err, o.Seed, i+1, i)
 		}
 	}
 	checkRecords()

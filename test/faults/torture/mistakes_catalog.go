@@ -63,7 +63,9 @@ func (c *operatedCluster) catalog() []mistake {
 			c.t.Logf("clocks cannot be set wrong: %v", err)
 			break
 		}
-		list = append(list, mistake{name: "clock off by " + skew.String(), make: func(s scene) func() { return s.runWithClock(binary, skew) }})
+		list = append(list, mistake{name: "clock off by " + skew.String(), make: func(s scene) func() {
+			return s.runWithClock(binary, skew)
+		}})
 	}
 	return list
 }

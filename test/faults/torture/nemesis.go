@@ -11,8 +11,8 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 )
 
-// carriedMost is how long the prober may have been failing when the next step starts. Otherwise a diagnosis could be due
-// for a fault that has only just begun.
+// carriedMost is how long the prober may have been failing when the next step starts. Otherwise a diagnosis could be
+// due for a fault that has only just begun.
 const carriedMost = 3 * time.Second
 
 // nemesis injects the faults of a schedule; the name comes from Jepsen. After each step all nodes run again.
@@ -42,8 +42,8 @@ func (n *nemesis) count(what string) {
 	n.counts[what]++
 }
 
-// run executes steps until the time is over, then waits for a healthy cluster. It returns an error if the cluster stalls
-// or a fault cannot be injected.
+// run executes steps until the time is over, then waits for a healthy cluster. It returns an error if the cluster
+// stalls or a fault cannot be injected.
 func (n *nemesis) run(ctx context.Context, schedule *Schedule, until time.Time, stepsMax int) (steps int, err error) {
 	for time.Now().Before(until) && (stepsMax == 0 || steps < stepsMax) && ctx.Err() == nil {
 		step := schedule.Next()
@@ -275,8 +275,8 @@ func (n *nemesis) followers(ctx context.Context, leader string, partition int32)
 	return names, nil
 }
 
-// fillDisk fills a node's disk for a while. A broker must keep running, and resume by itself. A quorum node may exit, so
-// it is restarted.
+// fillDisk fills a node's disk for a while. A broker must keep running, and resume by itself. A quorum node may exit,
+// so it is restarted.
 func (n *nemesis) fillDisk(ctx context.Context, name string, f Fault) error {
 	before, err := n.system.node(ctx, name)
 	if err != nil {

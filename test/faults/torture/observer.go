@@ -65,7 +65,8 @@ func (o *observer) look(ctx context.Context, n localcluster.Node) {
 	defer o.mu.Unlock()
 	for _, p := range topic.Partitions {
 		o.watch.SeeLeader(records.Leadership{
-			Broker: n.Name, PID: after.PID, Topic: topic.TopicID, Partition: p.Partition, LeaderEpoch: p.LeaderEpoch, Leader: p.Leader,
+			Broker: n.Name, PID: after.PID, Topic: topic.TopicID,
+			Partition: p.Partition, LeaderEpoch: p.LeaderEpoch, Leader: p.Leader,
 		})
 	}
 }

@@ -25,8 +25,9 @@ import (
 )
 
 var (
-	faults = flag.String("faults", "disk full|disk hung|both ways", "regular expression that selects the single faults by name")
-	timed  = flag.Bool("timed", false, "run the single faults one after the other, and fail if one exceeds its time")
+	faults = flag.String("faults", "disk full|disk hung|both ways",
+		"regular expression that selects the single faults by name")
+	timed = flag.Bool("timed", false, "run the single faults one after the other, and fail if one exceeds its time")
 )
 
 // singleFault is a fault of the victim that a cluster of three survives without an operator.
@@ -151,7 +152,9 @@ func (s *stage) survive(admin *kadm.Client, f singleFault) {
 	s.examiner.expect(f.name, site{victimID})
 	repair := f.inject(s)
 	injected := time.Now()
-	replay, stopReplay := s.start(&application{name: "a new consumer", round: readToEnd, options: []kgo.Opt{kgo.ConsumeTopics(steady.name)}})
+	replay, stopReplay := s.start(&application{
+		name: "a new consumer", round: readToEnd, options: []kgo.Opt{kgo.ConsumeTopics(steady.name)},
+	})
 	defer stopReplay()
 	replaced := s.awaitVictimReplaced(ctx, before.Partitions)
 	resumed, last, err := awaitRounds(ctx, append(replay, apps...))
@@ -216,7 +219,8 @@ func (s *stage) awaitEqualReplicas(admin *kadm.Client) {
 
 // segments returns the paths of a replica's segments, oldest first.
 func (s *stage) segments(broker int32, id fsm.PartitionID) []string {
-	paths, err := filepath.Glob(filepath.Join(s.disks[fmt.Sprint("b", broker)].Path(), stray.PartitionsDir, stray.PartitionName(id), "*.log"))
+	paths, err := filepath.Glob(filepath.Join(s.disks[fmt.Sprint("b", broker)].Path(),
+		stray.PartitionsDir, stray.PartitionName(id), "*.log"))
 	s.must(err)
 	return paths
 }

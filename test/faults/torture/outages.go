@@ -109,8 +109,8 @@ func sever(way Way, others ...string) func(*stage) func() {
 	}
 }
 
-// advertise restarts the victim with other advertised addresses. The arguments of both formats are its host, its port for
-// clients and its port for replication.
+// advertise restarts the victim with other advertised addresses. The arguments of both formats are its host, its port
+// for clients and its port for replication.
 func advertise(clients, replication string) func(*stage) func() {
 	return func(s *stage) func() {
 		path := filepath.Join(s.cluster.Dir(), "conf", victim+".properties")

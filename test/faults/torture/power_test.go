@@ -23,7 +23,8 @@ import (
 	"github.com/skiffmq/skiff/test/harness/records"
 )
 
-var absence = flag.Duration("absence", 6*time.Second, "how long the only complete copy stays away; `make long SUITE=power-cuts` exceeds five minutes")
+var absence = flag.Duration("absence", 6*time.Second,
+	"how long the only complete copy stays away; `make long SUITE=power-cuts` exceeds five minutes")
 
 // room is a run with one quorum node, whose nodes can lose power. Its own topics have one partition. The topics of the
 // load and the prober are durable, so they must lose nothing either.
@@ -44,11 +45,12 @@ func onEachFileSystem(t *testing.T, brokers int, settings []string, story func(r
 	for _, fileSystem := range []string{harness.Ext4, harness.XFS} {
 		all.Go(func() {
 			t.Run(fileSystem, func(t *testing.T) {
-				play(t, Options{Durable: true, Set: settings, controllers: 1, brokers: brokers, fileSystem: fileSystem}, func(s *stage) {
-					r, own := &room{stage: *s, ids: map[string]fsm.UUID{}, acked: map[string][]records.Acked{}}, *s.system
-					r.system, own.topic = &own, "t"
-					story(r)
-				})
+				play(t,
+					Options{Durable: true, Set: settings, controllers: 1, brokers: brokers, fileSystem: fileSystem}, func(s *stage) {
+						r, own := &room{stage: *s, ids: map[string]fsm.UUID{}, acked: map[string][]records.Acked{}}, *s.system
+						r.system, own.topic = &own, "t"
+						story(r)
+					})
 			})
 		})
 	}
@@ -71,7 +73,8 @@ func (r *room) expect(fault string, names []string) {
 func (r *room) create(name string, replicas []int32, configs ...string) {
 	r.t.Helper()
 	topic := kmsg.CreateTopicsRequestTopic{
-		Topic: name, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}},
+		Topic: name, NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}},
 	}
 	for _, config := range configs {
 		key, value, _ := strings.Cut(config, "=")
@@ -121,7 +124,8 @@ func (r *room) produceHalfSynced(n int) {
 	r.produce(r.topic, n)
 }
 
-// loseRecords cuts the power of brokers. It fails unless each loses records, because the story would then prove nothing.
+// loseRecords cuts the power of brokers.
+// It fails unless each loses records, because the story would then prove nothing.
 func (r *room) loseRecords(brokers ...string) {
 	r.t.Helper()
 	before := map[string]int64{}
@@ -194,7 +198,8 @@ func (r *room) checkKept(topics ...string) {
 	r.must(r.awaitFullISR(r.t.Context()))
 	for _, topic := range topics {
 		if v := r.violations(topic); len(v) > 0 {
-			r.t.Errorf("topic %s: %d violations for %d acknowledged records; the first is %v", topic, len(v), len(r.acked[topic])-1, v[0])
+			r.t.Errorf("topic %s: %d violations for %d acknowledged records; the first is %v",
+				topic, len(v), len(r.acked[topic])-1, v[0])
 		}
 	}
 }
@@ -253,7 +258,8 @@ func TestAPartitionWaitsForTheOnlyCompleteLog(t *testing.T) {
 		r.start("b2", "b3")
 		rest(r.t.Context(), *absence)
 		// Doctor names only one of the waiting partitions.
-		if out, err := r.cluster.Skiff("doctor"); err == nil || !strings.Contains(out, "has no leader and waits for broker 1") {
+		if out, err := r.cluster.Skiff("doctor"); err == nil ||
+			!strings.Contains(out, "has no leader and waits for broker 1") {
 			r.t.Errorf("doctor does not say that a partition waits for broker 1 (%v):\n%s", err, out)
 		}
 		if name, err := r.leader(r.t.Context(), 0); err == nil {
@@ -275,7 +281,8 @@ func TestACancelDoesNotLeaveOnlyABrokerThatLostPower(t *testing.T) {
 		r.awaitISR(1, 3, 4)
 		r.produce("t", 100)
 		r.loseRecords("b1")
-		if _, err := r.cluster.Skiff("reassign", "cancel", "t-0"); err == nil || !strings.Contains(err.Error(), "min.insync.replicas") {
+		if _, err := r.cluster.Skiff("reassign", "cancel", "t-0"); err == nil ||
+			!strings.Contains(err.Error(), "min.insync.replicas") {
 			r.t.Errorf("the cancel returns %v, want a refusal that names min.insync.replicas", err)
 		}
 		r.start("b1", "b2", "b5")

@@ -19,8 +19,8 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// TestTransactionsSurviveBlackoutsWithoutFlushSettings is what `make long SUITE=txn-blackouts` runs. The checker excuses no
-// loss. Its producers start again with their ids as soon as a broker responds.
+// TestTransactionsSurviveBlackoutsWithoutFlushSettings is what `make long SUITE=txn-blackouts` runs. The checker
+// excuses no loss. Its producers start again with their ids as soon as a broker responds.
 func TestTransactionsSurviveBlackoutsWithoutFlushSettings(t *testing.T) {
 	t.Parallel()
 	cuts, random := cmp.Or(*blackouts, 2), rand.New(rand.NewPCG(*SeedFlag, 0))
@@ -82,14 +82,15 @@ func (r *room) cyclePower(brokers ...string) {
 	}))
 }
 
-// beginTransaction starts a producer with TV1, as librdkafka does. Its id, its topic and its group have the same name. It
-// writes the name of the topic input, and adds an offset in that topic.
+// beginTransaction starts a producer with TV1, as librdkafka does. Its id, its topic and its group have the same name.
+// It writes the name of the topic input, and adds an offset in that topic.
 func (r *room) beginTransaction(name, input string) (end func(kgo.TransactionEndTry)) {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
 	r.t.Cleanup(cancel)
 	connect := func() *kgo.Client {
-		client, err := kgo.NewClient(kgo.SeedBrokers(r.cluster.BootstrapServers()...), kgo.TransactionalID(name), kgo.MaxVersions(kversion.V3_7_0()))
+		client, err := kgo.NewClient(kgo.SeedBrokers(r.cluster.BootstrapServers()...),
+			kgo.TransactionalID(name), kgo.MaxVersions(kversion.V3_7_0()))
 		r.must(err)
 		r.t.Cleanup(client.Close)
 		return client
@@ -102,14 +103,19 @@ func (r *room) beginTransaction(name, input string) (end func(kgo.TransactionEnd
 		if err := kadm.NewClient(client).FindGroupCoordinators(ctx, name).Error(); err != nil {
 			return err
 		}
-		add := kmsg.AddOffsetsToTxnRequest{TransactionalID: name, Group: name, ProducerID: record.ProducerID, ProducerEpoch: record.ProducerEpoch}
+		add := kmsg.AddOffsetsToTxnRequest{
+			TransactionalID: name, Group: name, ProducerID: record.ProducerID, ProducerEpoch: record.ProducerEpoch,
+		}
 		added, err := add.RequestWith(ctx, client)
 		if err != nil {
 			return err
 		}
 		commit := kmsg.TxnOffsetCommitRequest{
-			TransactionalID: name, Group: name, ProducerID: record.ProducerID, ProducerEpoch: record.ProducerEpoch, Generation: -1,
-			Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: input, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{LeaderEpoch: -1}}}},
+			TransactionalID: name, Group: name, ProducerID: record.ProducerID,
+			ProducerEpoch: record.ProducerEpoch, Generation: -1,
+			Topics: []kmsg.TxnOffsetCommitRequestTopic{
+				{Topic: input, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{LeaderEpoch: -1}}},
+			},
 		}
 		committed, err := commit.RequestWith(ctx, client)
 		if err != nil {
@@ -124,12 +130,14 @@ func (r *room) beginTransaction(name, input string) (end func(kgo.TransactionEnd
 	}
 }
 
-// committedBy returns what counts of the transactions of beginTransaction: the values, and the topics that have an offset.
+// committedBy returns what counts of the transactions of beginTransaction: the values, and the topics that have an
+// offset.
 func (r *room) committedBy(name string) (values, inputs string) {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
 	defer cancel()
-	client, err := kgo.NewClient(kgo.SeedBrokers(r.cluster.BootstrapServers()...), kgo.ConsumeTopics(name), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	client, err := kgo.NewClient(kgo.SeedBrokers(r.cluster.BootstrapServers()...),
+		kgo.ConsumeTopics(name), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	r.must(err)
 	defer client.Close()
 	r.must(client.ProduceSync(ctx, &kgo.Record{Topic: name, Value: []byte(".")}).FirstErr())

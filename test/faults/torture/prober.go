@@ -98,7 +98,8 @@ type probeClient []kgo.Opt
 func (c probeClient) round(ctx context.Context, producer uint32) error {
 	client, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordRetries(1), kgo.ProducerLinger(0),
-		kgo.MetadataMinAge(pollInterval), kgo.FetchMaxWait(pollInterval), kgo.DisableFetchSessions(), kgo.DisableClientMetrics(),
+		kgo.MetadataMinAge(pollInterval), kgo.FetchMaxWait(pollInterval),
+		kgo.DisableFetchSessions(), kgo.DisableClientMetrics(),
 	}, c...)...)
 	if err != nil {
 		return err
@@ -133,9 +134,10 @@ func writeProbes(ctx context.Context, client *kgo.Client, producer uint32) (map[
 		written[topic.name] = map[int32]kgo.Offset{}
 		for partition := range topic.partitions {
 			value := records.EncodeValue(records.ID{Producer: producer, Sequence: uint64(partition)}, valueBytes)
-			client.Produce(ctx, &kgo.Record{Topic: topic.name, Partition: partition, Value: value}, func(r *kgo.Record, err error) {
-				results <- kgo.ProduceResult{Record: r, Err: err}
-			})
+			client.Produce(ctx,
+				&kgo.Record{Topic: topic.name, Partition: partition, Value: value}, func(r *kgo.Record, err error) {
+					results <- kgo.ProduceResult{Record: r, Err: err}
+				})
 		}
 	}
 	for left := cap(results); left > 0; left-- {

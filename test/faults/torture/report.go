@@ -90,7 +90,8 @@ func newReport(o Options) *Report {
 	}
 	return &Report{
 		suite: suite, asked: asked, Seed: o.Seed, CPUs: runtime.NumCPU(), Seconds: o.For.Seconds(), began: time.Now(),
-		TopicOps: map[records.Outcome]int{}, Violations: map[records.Kind]int{}, shown: map[records.Kind][]records.Violation{},
+		TopicOps: map[records.Outcome]int{}, Violations: map[records.Kind]int{},
+		shown: map[records.Kind][]records.Violation{},
 	}
 }
 
@@ -177,7 +178,8 @@ func (r *Report) WriteMarkdown(path string) error {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Torture, seed %d, %.0f s: %s\n\n", r.Seed, r.Seconds, conclusion)
-	fmt.Fprintf(&b, "`make long SUITE=%s DURATION=%.0f SEED=%d%s`, %s, skiff %s, %d CPUs.\n\n", r.suite, r.Seconds, r.Seed, r.asked, r.began.UTC().Format(time.RFC3339), r.Version, r.CPUs)
+	fmt.Fprintf(&b, "`make long SUITE=%s DURATION=%.0f SEED=%d%s`, %s, skiff %s, %d CPUs.\n\n",
+		r.suite, r.Seconds, r.Seed, r.asked, r.began.UTC().Format(time.RFC3339), r.Version, r.CPUs)
 	fmt.Fprintf(&b, "```json\n%s\n```\n\n", r.Summary())
 	if !r.OK() {
 		fmt.Fprintf(&b, "```\n%s```\n\n", r.Shown())

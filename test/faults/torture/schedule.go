@@ -158,7 +158,9 @@ const (
 )
 
 // syscallSets groups equivalent system calls for KillAtSyscall.
-var syscallSets = []string{"pwrite64,pwritev,pwritev2", "fsync,fdatasync,sync_file_range", "write,writev", "rename,renameat,renameat2"}
+var syscallSets = []string{
+	"pwrite64,pwritev,pwritev2", "fsync,fdatasync,sync_file_range", "write,writev", "rename,renameat,renameat2",
+}
 
 // card is a kind of fault for a role.
 type card struct {
@@ -182,10 +184,13 @@ type Schedule struct {
 
 // allCards lists all possible faults.
 var allCards = []card{
-	{localcluster.Quorum, Kill}, {localcluster.Quorum, Pause}, {localcluster.Quorum, Stop}, {localcluster.Quorum, KillAtSyscall}, {localcluster.Quorum, KillAtSyscall}, {localcluster.Quorum, FillDisk},
-	{localcluster.Broker, Kill}, {localcluster.Broker, Pause}, {localcluster.Broker, Stop}, {localcluster.Broker, KillAtSyscall}, {localcluster.Broker, KillAtSyscall}, {localcluster.Broker, FillDisk},
+	{localcluster.Quorum, Kill}, {localcluster.Quorum, Pause}, {localcluster.Quorum, Stop},
+	{localcluster.Quorum, KillAtSyscall}, {localcluster.Quorum, KillAtSyscall}, {localcluster.Quorum, FillDisk},
+	{localcluster.Broker, Kill}, {localcluster.Broker, Pause}, {localcluster.Broker, Stop},
+	{localcluster.Broker, KillAtSyscall}, {localcluster.Broker, KillAtSyscall}, {localcluster.Broker, FillDisk},
 	{localcluster.Broker, Strand}, {localcluster.Broker, Starve},
-	{localcluster.Quorum, PowerCut}, {localcluster.Broker, PowerCut}, {localcluster.Broker, Blackout}, {localcluster.Broker, Blackout},
+	{localcluster.Quorum, PowerCut}, {localcluster.Broker, PowerCut},
+	{localcluster.Broker, Blackout}, {localcluster.Broker, Blackout},
 	{localcluster.Quorum, Isolate}, {localcluster.Quorum, Blackhole}, {localcluster.Quorum, CutLink},
 	{localcluster.Broker, Isolate}, {localcluster.Broker, Blackhole}, {localcluster.Broker, CutLink},
 }
@@ -213,7 +218,8 @@ func (s *Schedule) Next() Step {
 	}
 	step.AwaitFullISRs = s.rng.IntN(fullISRsOneIn) == 0
 	// The first round of the deck is short, so that a run of a minute still sees many kinds.
-	if !s.aimed && s.steps > len(s.cards) && len(step.Faults) == 1 && first.role == localcluster.Broker && first.kind != Strand && s.rng.IntN(longOneIn) == 0 {
+	if !s.aimed && s.steps > len(s.cards) && len(step.Faults) == 1 &&
+		first.role == localcluster.Broker && first.kind != Strand && s.rng.IntN(longOneIn) == 0 {
 		step.Long, step.AwaitFullISRs, step.Faults[0].For = true, true, longFor
 	}
 	step.Rest = s.upTo(0, restMost)

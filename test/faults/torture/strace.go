@@ -51,7 +51,8 @@ func (s *system) killAtSyscall(ctx context.Context, name string, f Fault) (bool,
 	case nodeErr != nil:
 		return false, nodeErr
 	case !gone && ctx.Err() == nil:
-		return false, fmt.Errorf("strace of %s (pid %d) exited, but the process is still running: %w: %s", name, node.PID, err, strings.TrimSpace(said.String()))
+		return false, fmt.Errorf("strace of %s (pid %d) exited, but the process is still running: %w: %s",
+			name, node.PID, err, strings.TrimSpace(said.String()))
 	}
 	return gone, nil
 }

@@ -218,7 +218,8 @@ func (s *system) awaitFullISR(ctx context.Context) error {
 			}
 			for _, p := range topic.Partitions {
 				if p.Leader < 0 || len(p.ISR) != len(p.Replicas) {
-					return fmt.Errorf("%s: partition %d: leader %d, ISR %v of %v, error code %d", n.Name, p.Partition, p.Leader, p.ISR, p.Replicas, p.ErrorCode)
+					return fmt.Errorf("%s: partition %d: leader %d, ISR %v of %v, error code %d",
+						n.Name, p.Partition, p.Leader, p.ISR, p.Replicas, p.ErrorCode)
 				}
 			}
 		}

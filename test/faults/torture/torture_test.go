@@ -14,7 +14,8 @@ import (
 var (
 	seconds = flag.Int("seconds", 0, "seconds of fault injection; 0 means 20, or 60 with SKIFF_CI=1")
 	seed    = torture.SeedFlag
-	kinds   = flag.String("kinds", "", "comma-separated fault kinds, for example \"kill at syscall\"; empty means all that this machine supports")
+	kinds   = flag.String("kinds", "",
+		"comma-separated fault kinds, for example \"kill at syscall\"; empty means all that this machine supports")
 	secure  = flag.Bool("secure", false, "turn on TLS, SASL and ACLs, and rotate the certificates")
 	durable = flag.Bool("durable", false, "set flush.messages=1, and also cut the power of several brokers at once")
 	out     = flag.String("out", "", "file for the report in Markdown")
@@ -54,8 +55,10 @@ func asked() []torture.Kind {
 func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 	t.Parallel()
 	seed := *seed
-	t.Logf("seed %d, %v of faults; again: make long SUITE=torture SEED=%d DURATION=%.0f SECURE=%t DURABLE=%t", seed, duration(), seed, duration().Seconds(), *secure, *durable)
-	conclude(t, torture.Run(t, torture.Options{Seed: seed, For: duration(), AckedLeast: 20_000, Kinds: asked(), Secure: *secure, Durable: *durable}))
+	t.Logf("seed %d, %v of faults; again: make long SUITE=torture SEED=%d DURATION=%.0f SECURE=%t DURABLE=%t",
+		seed, duration(), seed, duration().Seconds(), *secure, *durable)
+	conclude(t, torture.Run(t,
+		torture.Options{Seed: seed, For: duration(), AckedLeast: 20_000, Kinds: asked(), Secure: *secure, Durable: *durable}))
 }
 
 // conclude writes the report, and fails the test if it has violations.
@@ -77,11 +80,13 @@ func TestTransactionsHaveNoAnomalyUnderTorture(t *testing.T) {
 	t.Parallel()
 	// The short run deals both cards twice: the kill of a broker, and that of the controller.
 	o := torture.Options{
-		Seed: *seed, For: time.Minute, StepsMax: 4, Transactions: true, Durable: *durable, Kinds: []torture.Kind{torture.Kill},
+		Seed: *seed, For: time.Minute, StepsMax: 4, Transactions: true,
+		Durable: *durable, Kinds: []torture.Kind{torture.Kill},
 		Required: []string{"kill, active controller", "kill, leader", "kill, transaction coordinator", "kill, group coordinator"},
 	}
 	if *seconds > 0 {
-		o.For, o.StepsMax, o.Kinds = duration(), 0, append(o.Kinds, torture.Starve, torture.Stop, torture.Pause, torture.Strand)
+		o.For, o.StepsMax, o.Kinds = duration(), 0, append(o.Kinds,
+			torture.Starve, torture.Stop, torture.Pause, torture.Strand)
 	}
 	if *durable {
 		o.Kinds, o.Required = append(o.Kinds, torture.PowerCut, torture.Blackout), append(o.Required, "blackout, broker")
@@ -95,7 +100,9 @@ func TestADurableTopicLosesNothingInAnyPowerCut(t *testing.T) {
 	t.Parallel()
 	seed := *seed
 	// Four steps deal every card once. The test of all faults is longer: make long SUITE=torture DURABLE=1.
-	report := torture.Run(t, torture.Options{Seed: seed, For: time.Minute, StepsMax: 4, Durable: true, Kinds: []torture.Kind{torture.PowerCut, torture.Blackout}})
+	report := torture.Run(t, torture.Options{
+		Seed: seed, For: time.Minute, StepsMax: 4, Durable: true, Kinds: []torture.Kind{torture.PowerCut, torture.Blackout},
+	})
 	t.Logf("summary: %s", report.Summary())
 	if !report.OK() {
 		t.Errorf("seed %d:\n%s", seed, report.Shown())

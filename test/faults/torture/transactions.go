@@ -28,7 +28,8 @@ const (
 
 // transactionSettings spread three coordinators of each kind over the brokers, so that a fault of any broker hits both.
 var transactionSettings = []string{
-	"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "leader.imbalance.check.interval.seconds=1",
+	"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
+	"leader.imbalance.check.interval.seconds=1",
 	"log.cleaner.backoff.ms=1000", "group.initial.rebalance.delay.ms=0",
 }
 
@@ -40,8 +41,8 @@ type transactional struct {
 	behind map[string]string
 }
 
-// bypass lets the other clients avoid the proxy. It accepts a connection for a dead broker and closes it, which franz-go
-// reports as a wrong TLS setting.
+// bypass lets the other clients avoid the proxy. It accepts a connection for a dead broker and closes it, which
+// franz-go reports as a wrong TLS setting.
 func (t *transactional) bypass() kgo.Opt {
 	return kgo.Dialer(func(ctx context.Context, _, address string) (net.Conn, error) {
 		return dial(ctx, cmp.Or(t.behind[address], address))
@@ -64,15 +65,18 @@ func (r *run) startTransactions() *transactional {
 		r.must(r.awaitReady(ctx, broker.Name))
 	}
 	w, err := transactions.Start(ctx, transactions.Options{
-		Name: "txn", Seed: o.Seed, Seeds: r.cluster.BootstrapServers(), Proxy: proxy, Replicas: replicas, Durable: o.Durable && !o.defaultTransactionTopics,
-		Versions: []transactions.Version{transactions.TV1, transactions.TV2}, Pause: transactionPause, Dial: dial, Racks: racks,
+		Name: "txn", Seed: o.Seed, Seeds: r.cluster.BootstrapServers(), Proxy: proxy,
+		Replicas: replicas, Durable: o.Durable && !o.defaultTransactionTopics,
+		Versions: []transactions.Version{transactions.TV1, transactions.TV2},
+		Pause:    transactionPause, Dial: dial, Racks: racks,
 	})
 	r.must(err)
 	r.t.Cleanup(w.Close)
 	return &transactional{w, proxy, behind}
 }
 
-// advertise restarts a broker with a port of the proxy as its advertised address. Clients and other brokers then use it.
+// advertise restarts a broker with a port of the proxy as its advertised address.
+// Clients and other brokers then use it.
 func (r *run) advertise(broker localcluster.Node, proxy *transactions.Proxy) (address string) {
 	r.t.Helper()
 	// The local address of a connection to the broker is also reachable from a network namespace.
@@ -125,7 +129,8 @@ func (n *nemesis) starve(ctx context.Context, name string, f Fault) error {
 	return errors.Join(err, n.restart(ctx, name))
 }
 
-// checkTransactions adds the anomalies of the transactions to the report. It fails a run that has not tested everything.
+// checkTransactions adds the anomalies of the transactions to the report.
+// It fails a run that has not tested everything.
 func (r *run) checkTransactions(ctx context.Context) {
 	result := r.nemesis.transactions.Finish(ctx, transactions.Everything()...)
 	r.report.Transactions = result.Counts

@@ -38,7 +38,8 @@ type verdict struct {
 	Command          advice.Args
 }
 
-// changing matches what differs between two observations of one fault: durations, sizes, repetitions, and the ports of dialers.
+// changing matches what differs between two observations of one fault: durations, sizes, repetitions, and the ports of
+// dialers.
 var changing = regexp.MustCompile(`([\d.]+(ms|s|m|h))+\b|[\d.]+ [kmg]?i?b\b|:\d+->|\d+ times`)
 
 func says(text, want string) bool {
@@ -49,9 +50,12 @@ func says(text, want string) bool {
 // check returns an error unless the overview shows doctor's first problem, and explain and the broker's page begin with
 // the first that concerns the broker. It compares what a reader sees.
 func (v *views) check() error {
-	i := slices.IndexFunc(v.doctor.Problems, func(p *finding.Finding) bool { return p.Everything || slices.Contains(p.Brokers, v.broker) })
+	i := slices.IndexFunc(v.doctor.Problems, func(p *finding.Finding) bool {
+		return p.Everything || slices.Contains(p.Brokers, v.broker)
+	})
 	if i < 0 || len(v.explained) != 1 || len(v.explained[0].Because) == 0 || len(v.explained[0].Needs) == 0 {
-		return fmt.Errorf("doctor or explain has no cause or next step for broker %d: %v, %v", v.broker, v.doctor.Problems, v.explained)
+		return fmt.Errorf("doctor or explain has no cause or next step for broker %d: %v, %v",
+			v.broker, v.doctor.Problems, v.explained)
 	}
 	want, e := v.doctor.Problems[i], v.explained[0]
 	if !says(e.Because[0], want.Cause) || e.Needs[0] != want.Fix {
@@ -62,7 +66,8 @@ func (v *views) check() error {
 
 // check compares a page with a finding. If doctor has no command, a page may only offer to explain.
 func (v verdict) check(want *finding.Finding) error {
-	sameCommand := slices.Equal(v.Command, want.Command) || want.Command == nil && strings.HasPrefix(v.Command.String(), "skiff explain ")
+	sameCommand := slices.Equal(v.Command, want.Command) ||
+		want.Command == nil && strings.HasPrefix(v.Command.String(), "skiff explain ")
 	if text := v.Headline + " " + v.Detail; !says(text, want.Cause) || !says(text, want.Fix) || !sameCommand {
 		return fmt.Errorf("doctor says %q, and the console %+v", want, v)
 	}

@@ -42,7 +42,8 @@ func newWorkload(seeds []string, topic string, partitions, perSecond int, login 
 	w := &workload{partitions: partitions}
 	for i := range producers {
 		p, err := records.NewProducer(records.ProducerOptions{
-			Seeds: seeds, Topic: topic, Producer: uint32(i), InFlight: inFlight, PerSecond: perSecond / producers, ValueBytes: valueBytes,
+			Seeds: seeds, Topic: topic, Producer: uint32(i), InFlight: inFlight,
+			PerSecond: perSecond / producers, ValueBytes: valueBytes,
 			Client: append([]kgo.Opt{kgo.ProducerBatchCompression(codecs[i%len(codecs)])}, login...),
 		})
 		if err != nil {

@@ -186,7 +186,8 @@ func (c *checker) checkSpans(view *View) {
 	}
 	for p, span := range view.Spans {
 		if span.To < span.End {
-			c.found(StuckReader, nil, "%s: %v is readable up to offset %d, and ends at %d%s", view.Name, p, span.To, span.End, c.owner(Place{p, span.To}))
+			c.found(StuckReader, nil, "%s: %v is readable up to offset %d, and ends at %d%s",
+				view.Name, p, span.To, span.End, c.owner(Place{p, span.To}))
 		} else if view.Final {
 			span.To = math.MaxInt64 // the log may have lost its end
 		}
@@ -241,7 +242,8 @@ func (c *checker) checkCopy(view *View) {
 			i++
 		}
 		if i < len(input) || i < len(output) {
-			c.found(NotExactlyOnce, nil, "%s: after %d equal values, the input has %s, and %v has %s", view.Name, i, firstOf(input[i:]), p, firstOf(output[i:]))
+			c.found(NotExactlyOnce, nil, "%s: after %d equal values, the input has %s, and %v has %s",
+				view.Name, i, firstOf(input[i:]), p, firstOf(output[i:]))
 		}
 	}
 }

@@ -22,12 +22,14 @@ type sample struct {
 }
 
 // newSample returns five transactions: committed, aborted, unknown but committed, unknown but aborted, and committed.
-// Transaction n has written the values 10n and 10n+1 to the plain topic, and 10n+2 to the compacted one, each at the offset
-// of that number. All use one key, and commit an offset.
+// Transaction n has written the values 10n and 10n+1 to the plain topic, and 10n+2 to the compacted one, each at the
+// offset of that number. All use one key, and commit an offset.
 func newSample() *sample {
 	s := &sample{
-		live:  &View{Name: "live", Spans: map[Partition]Span{plain0: {0, 42, 42}, compacted0: {0, 43, 43}}},
-		final: &View{Name: "final", Final: true, Spans: map[Partition]Span{plain0: {0, 50, 50}, compacted0: {0, 50, 50}, copy0: {0, 50, 50}}},
+		live: &View{Name: "live", Spans: map[Partition]Span{plain0: {0, 42, 42}, compacted0: {0, 43, 43}}},
+		final: &View{Name: "final", Final: true, Spans: map[Partition]Span{
+			plain0: {0, 50, 50}, compacted0: {0, 50, 50}, copy0: {0, 50, 50},
+		}},
 	}
 	s.Views = []*View{s.live, s.final}
 	for n, outcome := range []Outcome{Committed, Aborted, Unknown, Unknown, Committed} {
@@ -107,11 +109,14 @@ func TestCheckFindsEachAnomalyAndNoOther(t *testing.T) {
 		"a value is corrupt":                {func(s *sample) { insert(s.live, Read{Place: Place{plain0, 5}}) }, kinds{records.Changed}},
 		"an offset is from the future":      {func(s *sample) { s.Positions[0].Offset = 2 }, kinds{records.Changed}},
 
-		"the copy lacks a value":       {func(s *sample) { remove(s.final, copy0, 20) }, kinds{NotExactlyOnce}},
-		"the copy lacks its end":       {func(s *sample) { remove(s.final, copy0, 41) }, kinds{NotExactlyOnce}},
-		"the copy has a value twice":   {func(s *sample) { insert(s.final, Read{id(41), Place{copy0, 45}, 100}) }, kinds{NotExactlyOnce}},
-		"a transaction never ends":     {func(s *sample) { s.lose(40, 41); s.final.Spans[plain0] = Span{0, 30, 50} }, kinds{StuckReader}},
-		"a live reader does not go on": {func(s *sample) { remove(s.live, plain0, 40, 41); s.live.Spans[plain0] = Span{0, 22, 42} }, kinds{StuckReader}},
+		"the copy lacks a value":     {func(s *sample) { remove(s.final, copy0, 20) }, kinds{NotExactlyOnce}},
+		"the copy lacks its end":     {func(s *sample) { remove(s.final, copy0, 41) }, kinds{NotExactlyOnce}},
+		"the copy has a value twice": {func(s *sample) { insert(s.final, Read{id(41), Place{copy0, 45}, 100}) }, kinds{NotExactlyOnce}},
+		"a transaction never ends":   {func(s *sample) { s.lose(40, 41); s.final.Spans[plain0] = Span{0, 30, 50} }, kinds{StuckReader}},
+		"a live reader does not go on": {func(s *sample) {
+			remove(s.live, plain0, 40, 41)
+			s.live.Spans[plain0] = Span{0, 22, 42}
+		}, kinds{StuckReader}},
 	} {
 		s := newSample()
 		c.change(s)

@@ -72,7 +72,9 @@ func (w *Workload) stableOffsets(ctx context.Context, group string) (offsets [pa
 	}
 	err = retry(ctx, func() error {
 		req := &kmsg.OffsetFetchRequest{
-			RequireStable: true, Groups: []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{topic}}},
+			RequireStable: true, Groups: []kmsg.OffsetFetchRequestGroup{
+				{Group: group, MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{topic}},
+			},
 		}
 		resp, err := req.RequestWith(ctx, w.admin)
 		if err != nil {
@@ -98,7 +100,9 @@ func (w *Workload) readPartition(ctx context.Context, p Partition, broker int32,
 	for want.FetchOffset < end {
 		req := kmsg.NewPtrFetchRequest()
 		req.IsolationLevel, req.SessionEpoch = 1, -1
-		req.Topics = []kmsg.FetchRequestTopic{{Topic: w.nameOf(p.Topic), TopicID: w.topicIDs[p.Topic], Partitions: []kmsg.FetchRequestTopicPartition{want}}}
+		req.Topics = []kmsg.FetchRequestTopic{
+			{Topic: w.nameOf(p.Topic), TopicID: w.topicIDs[p.Topic], Partitions: []kmsg.FetchRequestTopicPartition{want}},
+		}
 		resp, err := req.RequestWith(ctx, w.admin.Broker(int(broker)))
 		if err != nil {
 			return nil, err
@@ -106,10 +110,13 @@ func (w *Workload) readPartition(ctx context.Context, p Partition, broker int32,
 		if len(resp.Topics) == 0 {
 			return nil, fmt.Errorf("fetch %v: no topic, error code %d", p, resp.ErrorCode)
 		}
-		options := kgo.ProcessFetchPartitionOpts{Offset: want.FetchOffset, IsolationLevel: kgo.ReadCommitted(), Topic: w.nameOf(p.Topic), Partition: p.Number}
+		options := kgo.ProcessFetchPartitionOpts{
+			Offset: want.FetchOffset, IsolationLevel: kgo.ReadCommitted(), Topic: w.nameOf(p.Topic), Partition: p.Number,
+		}
 		fetched, next := kgo.ProcessFetchPartition(options, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
 		if fetched.Err != nil || next <= want.FetchOffset {
-			return nil, errors.Join(fmt.Errorf("broker %d returns nothing at %v, below the last stable offset %d", broker, Place{p, want.FetchOffset}, end), fetched.Err)
+			return nil, errors.Join(fmt.Errorf("broker %d returns nothing at %v, below the last stable offset %d",
+				broker, Place{p, want.FetchOffset}, end), fetched.Err)
 		}
 		for _, r := range fetched.Records {
 			reads = append(reads, w.readOf(r))

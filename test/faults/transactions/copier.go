@@ -40,7 +40,8 @@ func (c copier) consume(ctx context.Context) {
 	consumer := c.newClient(
 		kgo.ConsumerGroup(c.copyGroup()), kgo.ConsumeTopics(c.nameOf(Plain)), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.Balancers(kgo.RoundRobinBalancer()), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
-		kgo.SessionTimeout(groupSession), kgo.RebalanceTimeout(groupSession), kgo.HeartbeatInterval(groupSession/20), kgo.FetchMaxWait(fetchWait),
+		kgo.SessionTimeout(groupSession), kgo.RebalanceTimeout(groupSession),
+		kgo.HeartbeatInterval(groupSession/20), kgo.FetchMaxWait(fetchWait),
 	)
 	defer consumer.CloseAllowingRebalance()
 	membership, cancel := context.WithTimeout(ctx, time.Duration(c.random.Int64N(int64(2*membershipMean))))

@@ -35,14 +35,16 @@ func (v *virtual) writeOne(w *writer) *Transaction {
 	// franz-go looks for a new coordinator if AddOffsetsToTxn cannot connect, but not if AddPartitionsToTxn cannot.
 	v.must(w.addOffsets(v.t.Context(), member{group: w.name, generation: -1}, map[int32]int64{0: t.Number}))
 	id := records.ID{Producer: w.number, Sequence: uint64(t.Number)}
-	offsets, err := w.produce(v.t.Context(), []*kgo.Record{{Topic: w.nameOf(Plain), Value: records.EncodeValue(id, valueBytes)}})
+	offsets, err := w.produce(v.t.Context(),
+		[]*kgo.Record{{Topic: w.nameOf(Plain), Value: records.EncodeValue(id, valueBytes)}})
 	v.must(err)
 	t.Writes = []Write{{ID: id, Place: Place{Partition{Plain, 0}, offsets[0]}}}
 	return t
 }
 
-// A deposed coordinator remembers a committed transaction. With TV1 the commit of the next one looks like a retry to it.
-// Random faults hardly find this, because the client must leave that coordinator and return within one session timeout.
+// A deposed coordinator remembers a committed transaction. With TV1 the commit of the next one looks like a retry to
+// it. Random faults hardly find this, because the client must leave that coordinator and return within one session
+// timeout.
 func TestADeposedCoordinatorConfirmsNoLaterTransaction(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -79,7 +81,9 @@ func TestADeposedCoordinatorConfirmsNoLaterTransaction(t *testing.T) {
 			t.Fatalf("the old coordinator has %+v, want the state of the first transaction\n%s", got, v.Describe())
 		}
 		t.Log("the commit returns:", writer.commit(second, func() error {
-			end := &kmsg.EndTxnRequest{TransactionalID: writer.transactionalID(), ProducerID: writer.id, ProducerEpoch: writer.epoch, Commit: true}
+			end := &kmsg.EndTxnRequest{
+				TransactionalID: writer.transactionalID(), ProducerID: writer.id, ProducerEpoch: writer.epoch, Commit: true,
+			}
 			resp, err := end.RequestWith(ctx, returned.SeedBrokers()[0])
 			if err != nil {
 				return err

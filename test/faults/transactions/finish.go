@@ -72,11 +72,12 @@ func (v Version) Delays() []string {
 
 // Everything lists the counts that a run with both versions and several brokers must have.
 func Everything() []string {
-	return slices.Concat(TV1.Outcomes(), TV2.Outcomes(), TV1.Delays(), TV2.Delays(), []string{"late WriteTxnMarkers", valuesCompacted})
+	return slices.Concat(TV1.Outcomes(), TV2.Outcomes(), TV1.Delays(),
+		TV2.Delays(), []string{"late WriteTxnMarkers", valuesCompacted})
 }
 
-// Finish stops the clients, reads everything from each replica, and checks the history. The cluster must be healthy, with
-// full ISRs. Finish changes the order of the replicas. It first lets the clients run until no required count is 0.
+// Finish stops the clients, reads everything from each replica, and checks the history. The cluster must be healthy,
+// with full ISRs. Finish changes the order of the replicas. It first lets the clients run until no required count is 0.
 func (w *Workload) Finish(ctx context.Context, required ...string) *Result {
 	idle := await(ctx, patience, "the run tests everything", func(context.Context) error {
 		counts := w.Counts()

@@ -92,7 +92,8 @@ type Transaction struct {
 
 // String describes the transaction.
 func (t *Transaction) String() string {
-	return fmt.Sprintf("%s transaction %d of writer %d (%s, producer id %d, epoch %d)", t.Outcome, t.Number, t.Writer, t.Version, t.ProducerID, t.ProducerEpoch)
+	return fmt.Sprintf("%s transaction %d of writer %d (%s, producer id %d, epoch %d)",
+		t.Outcome, t.Number, t.Writer, t.Version, t.ProducerID, t.ProducerEpoch)
 }
 
 // Read is a value that a read_committed reader has received.
@@ -104,7 +105,8 @@ type Read struct {
 	At int64
 }
 
-// Span is the part of a partition that a reader has passed, from From up to and excluding To. The reader had to reach End.
+// Span is the part of a partition that a reader has passed, from From up to and excluding To.
+// The reader had to reach End.
 type Span struct{ From, To, End int64 }
 
 // View is what one reader has received, in order.

@@ -17,7 +17,8 @@ import (
 	"github.com/skiffmq/skiff/test/harness/records"
 )
 
-var kafkaLibs = flag.String("kafka", "", "directory with the jars of Apache Kafka; `make long SUITE=torn-kafka` sets it")
+var kafkaLibs = flag.String("kafka", "",
+	"directory with the jars of Apache Kafka; `make long SUITE=torn-kafka` sets it")
 
 // runTime gives about a hundred late EndTxn on two cores. Only some of them tear a transaction.
 const runTime = 30 * time.Second
@@ -45,15 +46,17 @@ transaction.abort.timed.out.transaction.cleanup.interval.ms=500
 		t.Fatal(err)
 	}
 	java := func(args ...string) *exec.Cmd {
-		return exec.Command("java", append([]string{"-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(*kafkaLibs, "*")}, args...)...)
+		return exec.Command("java",
+			append([]string{"-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(*kafkaLibs, "*")}, args...)...)
 	}
 	if out, err := java("kafka.tools.StorageTool", "format", "-t", "c2tpZmYtdG9ybi1rYWZrYQ", "-c", config).CombinedOutput(); err != nil {
 		t.Fatalf("format Kafka's storage: %v\n%s", err, out)
 	}
-	harness.StartProcess(t, java("kafka.Kafka", config), filepath.Join(dir, "kafka.log")).Await(t, "Kafka's port", func() bool {
-		conn, err := net.Dial("tcp", broker)
-		return err == nil && conn.Close() == nil
-	})
+	harness.StartProcess(t, java("kafka.Kafka", config), filepath.Join(dir, "kafka.log")).Await(t,
+		"Kafka's port", func() bool {
+			conn, err := net.Dial("tcp", broker)
+			return err == nil && conn.Close() == nil
+		})
 	return broker
 }
 
@@ -79,7 +82,8 @@ func TestCheckerFindsTheTornTransactionOfApacheKafka(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			proxy := NewProxy(*firstSeed, c.oneIn)
 			w, err := Start(t.Context(), Options{
-				Name: c.name, Seed: *firstSeed, Seeds: []string{broker}, Proxy: proxy, Versions: c.versions, Replicas: 1, Pause: 20 * time.Millisecond,
+				Name: c.name, Seed: *firstSeed, Seeds: []string{broker}, Proxy: proxy,
+				Versions: c.versions, Replicas: 1, Pause: 20 * time.Millisecond,
 				Dial: proxy.Wrap(func(ctx context.Context, address string) (net.Conn, error) {
 					return new(net.Dialer).DialContext(ctx, "tcp", address)
 				}),

@@ -36,8 +36,9 @@ type producer struct {
 func (w *Workload) newProducer(role string, n int) *producer {
 	w.producers++
 	return &producer{
-		Workload: w, random: rand.New(rand.NewPCG(w.options.Seed, w.producers)), version: w.options.Versions[n%len(w.options.Versions)],
-		name: fmt.Sprintf("%s%s-%s%d", clientPrefix, w.options.Name, role, n),
+		Workload: w, random: rand.New(rand.NewPCG(w.options.Seed, w.producers)),
+		version: w.options.Versions[n%len(w.options.Versions)],
+		name:    fmt.Sprintf("%s%s-%s%d", clientPrefix, w.options.Name, role, n),
 	}
 }
 
@@ -65,7 +66,8 @@ func (v Version) requests() *kversion.Versions {
 func (p *producer) connect(ctx context.Context) (err error) {
 	if p.client == nil {
 		p.client = p.newClient(
-			kgo.ClientID(p.name), kgo.TransactionalID(p.transactionalID()), kgo.TransactionTimeout(transactionTimeout), kgo.MaxVersions(p.version.requests()),
+			kgo.ClientID(p.name), kgo.TransactionalID(p.transactionalID()),
+			kgo.TransactionTimeout(transactionTimeout), kgo.MaxVersions(p.version.requests()),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProduceRequestTimeout(transactionTimeout),
 		)
 	}
@@ -94,7 +96,8 @@ func (p *producer) recover(ctx context.Context) {
 		return
 	}
 	id, epoch := p.id, p.epoch
-	if ctx.Err() != nil || p.oneIn(2) || p.client.AbortBufferedRecords(ctx) != nil || p.client.EndTransaction(ctx, kgo.TryAbort) != nil ||
+	if ctx.Err() != nil || p.oneIn(2) || p.client.AbortBufferedRecords(ctx) != nil ||
+		p.client.EndTransaction(ctx, kgo.TryAbort) != nil ||
 		p.connect(ctx) != nil || p.id == id && p.epoch == epoch {
 		p.close()
 	}
@@ -157,7 +160,8 @@ func (p *producer) addOffsets(ctx context.Context, m member, offsets map[int32]i
 	}
 	topic := kmsg.TxnOffsetCommitRequestTopic{Topic: p.nameOf(Plain), TopicID: p.topicIDs[Plain]}
 	for partition, offset := range offsets {
-		topic.Partitions = append(topic.Partitions, kmsg.TxnOffsetCommitRequestTopicPartition{Partition: partition, Offset: offset, LeaderEpoch: -1})
+		topic.Partitions = append(topic.Partitions,
+			kmsg.TxnOffsetCommitRequestTopicPartition{Partition: partition, Offset: offset, LeaderEpoch: -1})
 	}
 	commit := &kmsg.TxnOffsetCommitRequest{
 		TransactionalID: p.transactionalID(), ProducerID: p.id, ProducerEpoch: p.epoch,

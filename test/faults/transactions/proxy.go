@@ -210,7 +210,8 @@ func (p *Proxy) disturb(l *link, frame []byte) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.noteMoveLocked(l, h)
-	aimed := kind == verification && slices.ContainsFunc(p.quitting, func(id string) bool { return bytes.Contains(body, []byte(id)) })
+	aimed := kind == verification &&
+		slices.ContainsFunc(p.quitting, func(id string) bool { return bytes.Contains(body, []byte(id)) })
 	if kind == "" || p.oneIn == 0 || p.random.IntN(p.oneIn) != 0 && !aimed {
 		return false
 	}
@@ -224,7 +225,8 @@ func (p *Proxy) disturb(l *link, frame []byte) bool {
 	default:
 		l.fate.Store(&fate{correlationID: h.CorrelationID, drop: true})
 		p.held = append(p.held, &heldRequest{
-			link: l, frame: frame, kind: kind, since: time.Now(), client: h.ClientID, producerIDs: markedProducers(h, body), coordinator: coordinatorOf(h),
+			link: l, frame: frame, kind: kind, since: time.Now(), client: h.ClientID, producerIDs: markedProducers(h,
+				body), coordinator: coordinatorOf(h),
 		})
 		return true
 	}
@@ -266,7 +268,8 @@ func (p *Proxy) take(match func(*heldRequest) bool) (taken []*heldRequest) {
 // deliver sends some of a producer's requests that were held before its present transaction began.
 func (p *Proxy) deliver(ctx context.Context, client string, producerID int64, began time.Time) {
 	for _, r := range p.take(func(r *heldRequest) bool {
-		return (r.client == client || slices.Contains(r.producerIDs, producerID)) && !r.since.After(began) && p.random.IntN(2) == 0
+		return (r.client == client || slices.Contains(r.producerIDs, producerID)) &&
+			!r.since.After(began) && p.random.IntN(2) == 0
 	}) {
 		if r.send(ctx) {
 			p.count("late " + r.kind)
@@ -286,7 +289,8 @@ func (p *Proxy) calm(ctx context.Context) {
 	all.Wait()
 }
 
-// send writes the request, and waits briefly for the broker's reaction. It reports whether the connection was still open.
+// send writes the request, and waits briefly for the broker's reaction.
+// It reports whether the connection was still open.
 func (r *heldRequest) send(ctx context.Context) bool {
 	broker := r.link.broker
 	if broker.SetDeadline(time.Now().Add(responseWait)) != nil || writeFrame(broker, r.frame) != nil {

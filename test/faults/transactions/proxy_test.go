@@ -53,9 +53,11 @@ func (b *fakeBroker) send(t *testing.T, p *Proxy, client string, req kmsg.Reques
 func TestProxyDeliversARequestOnlyDuringALaterTransactionOfItsProducer(t *testing.T) {
 	const client, producerID = clientPrefix + "w", 5
 	for kind, req := range map[string]kmsg.Request{
-		"late EndTxn TV1":      &kmsg.EndTxnRequest{Version: 4},
-		"late Produce TV2":     &kmsg.ProduceRequest{Version: 12},
-		"late WriteTxnMarkers": &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{ProducerID: producerID}}},
+		"late EndTxn TV1":  &kmsg.EndTxnRequest{Version: 4},
+		"late Produce TV2": &kmsg.ProduceRequest{Version: 12},
+		"late WriteTxnMarkers": &kmsg.WriteTxnMarkersRequest{
+			Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{ProducerID: producerID}},
+		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			const sent = 20

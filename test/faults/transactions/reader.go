@@ -36,7 +36,8 @@ func newReader(name string) *reader {
 // follow reads both topics of the writers until ctx is done.
 func (w *Workload) follow(ctx context.Context, r *reader, from kgo.Offset) {
 	client := w.newClient(
-		kgo.ConsumeTopics(w.nameOf(Plain), w.nameOf(Compacted)), kgo.ConsumeResetOffset(from), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.ConsumeTopics(w.nameOf(Plain), w.nameOf(Compacted)),
+		kgo.ConsumeResetOffset(from), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.FetchMaxPartitionBytes(fetchBytes), kgo.FetchMaxWait(fetchWait), w.rack(),
 	)
 	defer client.Close()

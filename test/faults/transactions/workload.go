@@ -35,7 +35,9 @@ const (
 )
 
 // compaction makes a topic roll, compact and drop its markers within seconds.
-var compaction = map[string]string{"cleanup.policy": "compact", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "500"}
+var compaction = map[string]string{
+	"cleanup.policy": "compact", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "500",
+}
 
 // Options configures a Workload.
 type Options struct {

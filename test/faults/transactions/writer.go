@@ -90,7 +90,10 @@ func (w *writer) beginNext(ctx context.Context) (*Transaction, error) {
 	if err := w.begin(ctx); err != nil {
 		return nil, err
 	}
-	t := &Transaction{Writer: w.number, Number: int64(len(w.transactions)), Version: w.version, ProducerID: w.id, ProducerEpoch: w.epoch, Outcome: Aborted}
+	t := &Transaction{
+		Writer: w.number, Number: int64(len(w.transactions)), Version: w.version,
+		ProducerID: w.id, ProducerEpoch: w.epoch, Outcome: Aborted,
+	}
 	w.transactions = append(w.transactions, t)
 	return t, nil
 }
@@ -132,7 +135,9 @@ func (w *writer) write(ctx context.Context, t *Transaction) error {
 func (w *writer) nextRecords(t *Transaction) (batch []*kgo.Record) {
 	for range 1 + w.random.IntN(3) {
 		w.values++
-		write := Write{ID: records.ID{Producer: w.number, Sequence: w.values}, Place: Place{Partition{Plain, w.random.Int32N(partitions)}, noOffset}}
+		write := Write{ID: records.ID{Producer: w.number, Sequence: w.values}, Place: Place{
+			Partition{Plain, w.random.Int32N(partitions)}, noOffset,
+		}}
 		if len(t.Writes) > 0 && !w.oneIn(3) {
 			write.Partition.Topic, write.Key = Compacted, write.ID.String()
 			if w.oneIn(2) {
@@ -141,7 +146,8 @@ func (w *writer) nextRecords(t *Transaction) (batch []*kgo.Record) {
 		}
 		t.Writes = append(t.Writes, write)
 		batch = append(batch, &kgo.Record{
-			Topic: w.nameOf(write.Partition.Topic), Partition: write.Partition.Number, Key: []byte(write.Key), Value: records.EncodeValue(write.ID, valueBytes),
+			Topic: w.nameOf(write.Partition.Topic), Partition: write.Partition.Number,
+			Key: []byte(write.Key), Value: records.EncodeValue(write.ID, valueBytes),
 		})
 	}
 	return batch
@@ -170,7 +176,8 @@ func (w *writer) quit(ctx context.Context, t *Transaction) error {
 func (w *writer) fetchPosition(ctx context.Context) error {
 	offsets, err := w.stableOffsets(ctx, w.name)
 	if err == nil {
-		w.positions = append(w.positions, Position{Writer: w.number, After: int64(len(w.transactions)) - 1, Offset: offsets[0]})
+		w.positions = append(w.positions,
+			Position{Writer: w.number, After: int64(len(w.transactions)) - 1, Offset: offsets[0]})
 	}
 	return err
 }

@@ -81,12 +81,14 @@ func index(byPlace []Read) (map[ID]place, []Violation) {
 	found := make(map[ID]place, len(byPlace))
 	for _, r := range byPlace {
 		if r.Damage != "" {
-			violations = append(violations, Violation{Changed, fmt.Sprintf("partition %d offset %d: %s", r.Partition, r.Offset, r.Damage)})
+			violations = append(violations,
+				Violation{Changed, fmt.Sprintf("partition %d offset %d: %s", r.Partition, r.Offset, r.Damage)})
 			continue
 		}
 		if first, twice := found[r.ID]; twice {
-			violations = append(violations, Violation{Doubled, fmt.Sprintf("record %v at partition %d offset %d and at partition %d offset %d",
-				r.ID, first.partition, first.offset, r.Partition, r.Offset)})
+			violations = append(violations, Violation{Doubled,
+				fmt.Sprintf("record %v at partition %d offset %d and at partition %d offset %d",
+					r.ID, first.partition, first.offset, r.Partition, r.Offset)})
 			continue
 		}
 		found[r.ID] = place{r.Partition, r.Offset}
@@ -104,14 +106,16 @@ func checkOrder(byPlace []Read) []Violation {
 	last := map[stream]ID{}
 	for i, r := range byPlace {
 		if i > 0 && byPlace[i-1].Partition == r.Partition && byPlace[i-1].Offset+1 != r.Offset {
-			violations = append(violations, Violation{Gap, fmt.Sprintf("partition %d: offset %d follows %d", r.Partition, r.Offset, byPlace[i-1].Offset)})
+			violations = append(violations,
+				Violation{Gap, fmt.Sprintf("partition %d: offset %d follows %d", r.Partition, r.Offset, byPlace[i-1].Offset)})
 		}
 		if r.Damage != "" {
 			continue
 		}
 		s := stream{r.Partition, r.ID.Producer}
 		if before, seen := last[s]; seen && before.Sequence > r.ID.Sequence {
-			violations = append(violations, Violation{Swapped, fmt.Sprintf("partition %d offset %d: record %v after %v", r.Partition, r.Offset, r.ID, before)})
+			violations = append(violations,
+				Violation{Swapped, fmt.Sprintf("partition %d offset %d: record %v after %v", r.Partition, r.Offset, r.ID, before)})
 		}
 		last[s] = r.ID
 	}
@@ -125,8 +129,9 @@ func checkAcked(a Acked, found map[ID]place) (Violation, bool) {
 	case !kept:
 		return Violation{Lost, fmt.Sprintf("record %v, acknowledged at partition %d offset %d", a.ID, a.Partition, a.Offset)}, true
 	case at != place{a.Partition, a.Offset}:
-		return Violation{Moved, fmt.Sprintf("record %v, acknowledged at partition %d offset %d, is now at partition %d offset %d",
-			a.ID, a.Partition, a.Offset, at.partition, at.offset)}, true
+		return Violation{Moved,
+			fmt.Sprintf("record %v, acknowledged at partition %d offset %d, is now at partition %d offset %d",
+				a.ID, a.Partition, a.Offset, at.partition, at.offset)}, true
 	default:
 		return Violation{}, false
 	}

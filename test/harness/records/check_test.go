@@ -50,7 +50,9 @@ func TestCheckFindsEachDoctoredHistory(t *testing.T) {
 	}{
 		"lost at the end":              {func(a []Acked, r []Read) ([]Acked, []Read) { return a, r[:len(r)-1] }, []Kind{Lost}},
 		"lost at the very first place": {func(a []Acked, r []Read) ([]Acked, []Read) { return a, r[1:] }, []Kind{Lost}},
-		"lost in the middle":           {func(a []Acked, r []Read) ([]Acked, []Read) { return a, slices.Delete(r, 4, 5) }, []Kind{Gap, Lost}},
+		"lost in the middle": {func(a []Acked, r []Read) ([]Acked, []Read) {
+			return a, slices.Delete(r, 4, 5)
+		}, []Kind{Gap, Lost}},
 		"doubled": {func(a []Acked, r []Read) ([]Acked, []Read) {
 			return a, append(r, Read{ID: r[19].ID, Partition: 1, Offset: 10})
 		}, []Kind{Doubled}},

@@ -50,9 +50,11 @@ func (c *Commits) Fetched(floor, offsets map[int32]int64) {
 	defer c.mu.Unlock()
 	for partition, want := range floor {
 		if got, ok := offsets[partition]; !ok {
-			c.violations = append(c.violations, Violation{Lost, fmt.Sprintf("partition %d has no committed offset, it had %d", partition, want)})
+			c.violations = append(c.violations,
+				Violation{Lost, fmt.Sprintf("partition %d has no committed offset, it had %d", partition, want)})
 		} else if got < want {
-			c.violations = append(c.violations, Violation{WentBack, fmt.Sprintf("partition %d is committed at %d, it was at %d", partition, got, want)})
+			c.violations = append(c.violations,
+				Violation{WentBack, fmt.Sprintf("partition %d is committed at %d, it was at %d", partition, got, want)})
 		}
 	}
 	for partition, offset := range offsets {

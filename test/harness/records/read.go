@@ -42,7 +42,9 @@ func ReadAll(ctx context.Context, seeds []string, topic string, options ...kgo.O
 
 // newConsumer returns a client that reads a topic from its start.
 func newConsumer(seeds []string, topic string, options []kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())}, options...)...)
+	return kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	}, options...)...)
 }
 
 // distances returns the end offset of each non-empty partition.
@@ -71,7 +73,9 @@ func distances(ctx context.Context, client *kgo.Client, topic string) (map[int32
 const listPause = 100 * time.Millisecond
 
 // listOffsets retries during leader changes until ctx is done, because kadm does not.
-func listOffsets(ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error), topic string) (kadm.ListedOffsets, error) {
+func listOffsets(
+	ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error), topic string,
+) (kadm.ListedOffsets, error) {
 	for {
 		offsets, err := list(ctx, topic)
 		if err == nil {

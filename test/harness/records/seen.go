@@ -44,9 +44,11 @@ func checkReadOrder(consumer string, seen []Read) []Violation {
 		want, begun := next[r.Partition]
 		switch {
 		case begun && r.Offset < want:
-			violations = append(violations, Violation{StepBack, fmt.Sprintf("%s: partition %d: offset %d after %d", consumer, r.Partition, r.Offset, want-1)})
+			violations = append(violations,
+				Violation{StepBack, fmt.Sprintf("%s: partition %d: offset %d after %d", consumer, r.Partition, r.Offset, want-1)})
 		case begun && r.Offset > want:
-			violations = append(violations, Violation{Gap, fmt.Sprintf("%s: partition %d: offset %d after %d", consumer, r.Partition, r.Offset, want-1)})
+			violations = append(violations,
+				Violation{Gap, fmt.Sprintf("%s: partition %d: offset %d after %d", consumer, r.Partition, r.Offset, want-1)})
 		}
 		next[r.Partition] = r.Offset + 1
 	}

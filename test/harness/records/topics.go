@@ -62,7 +62,8 @@ type TopicOp struct {
 
 // String returns the operation as one line.
 func (o TopicOp) String() string {
-	return fmt.Sprintf("%s %s by %d: %s %.4x [%v, %v]", o.Verb, o.Name, o.Client, o.Outcome, o.ID[:], time.Duration(o.Call), time.Duration(o.Return))
+	return fmt.Sprintf("%s %s by %d: %s %.4x [%v, %v]",
+		o.Verb, o.Name, o.Client, o.Outcome, o.ID[:], time.Duration(o.Call), time.Duration(o.Return))
 }
 
 // CheckTopics checks that the operations on each name are linearizable. End the history with a Find of each name: it

@@ -107,7 +107,8 @@ func (w *Watch) See(s Sighting) {
 	}
 	v := version{s.LineageUUID, s.Offset}
 	if before, seen := w.digests[v]; seen && before.Digest != s.Digest {
-		w.found(Differs, "at metadata offset %d of lineage %d %s has digest %s, %s has %s", s.Offset, s.Lineage, before.Node, before.Digest, s.Node, s.Digest)
+		w.found(Differs, "at metadata offset %d of lineage %d %s has digest %s, %s has %s",
+			s.Offset, s.Lineage, before.Node, before.Digest, s.Node, s.Digest)
 	}
 	w.digests[v] = s
 }
@@ -144,7 +145,8 @@ func (w *Watch) SeeLeader(l Leadership) {
 	}
 	term := leaderTerm{id, l.LeaderEpoch}
 	if before, seen := w.leaders[term]; seen && before.Leader != l.Leader {
-		w.found(TwoLeaders, "partition %d in leader epoch %d: %s says %d, %s says %d", l.Partition, l.LeaderEpoch, before.Broker, before.Leader, l.Broker, l.Leader)
+		w.found(TwoLeaders, "partition %d in leader epoch %d: %s says %d, %s says %d",
+			l.Partition, l.LeaderEpoch, before.Broker, before.Leader, l.Broker, l.Leader)
 	}
 	w.leaders[term] = l
 }

@@ -19,9 +19,13 @@ func TestWatchFindsEachDoctoredSighting(t *testing.T) {
 		doctor func(*Sighting)
 		want   []Kind
 	}{
-		"the same again":                  {nil, nil},
-		"growth":                          {func(s *Sighting) { s.Offset, s.Digest, s.ControllerEpoch, s.BrokerEpoch = 101, "d101", 8, 101 }, nil},
-		"a new process reads its disk":    {func(s *Sighting) { s.PID, s.Offset, s.Digest, s.ControllerEpoch, s.BrokerEpoch = 11, 40, "d40", 3, -1 }, nil},
+		"the same again": {nil, nil},
+		"growth": {func(s *Sighting) {
+			s.Offset, s.Digest, s.ControllerEpoch, s.BrokerEpoch = 101, "d101", 8, 101
+		}, nil},
+		"a new process reads its disk": {func(s *Sighting) {
+			s.PID, s.Offset, s.Digest, s.ControllerEpoch, s.BrokerEpoch = 11, 40, "d40", 3, -1
+		}, nil},
 		"another node with the same":      {func(s *Sighting) { s.Node, s.BrokerEpoch = "c1", -1 }, nil},
 		"a metadata offset fell":          {func(s *Sighting) { s.Offset, s.Digest = 99, "d99" }, []Kind{WentBack}},
 		"a controller epoch fell":         {func(s *Sighting) { s.ControllerEpoch = 6 }, []Kind{WentBack}},

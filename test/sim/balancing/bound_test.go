@@ -207,7 +207,8 @@ func (g *goal) meets(topics [][]partition) bool {
 		if row < len(topics) {
 			values = g.counts(topics[row])
 			for i, p := range topics[row] {
-				if _, most := g.sharing(p.replicas); most > g.perRack[row][i] || slices.ContainsFunc(p.replicas, func(id int32) bool { return g.brokers[id].gone() }) {
+				if _, most := g.sharing(p.replicas); most > g.perRack[row][i] ||
+					slices.ContainsFunc(p.replicas, func(id int32) bool { return g.brokers[id].gone() }) {
 					return false
 				}
 			}

@@ -44,7 +44,8 @@ func (c *cluster) heartbeat(id int32) {
 	n := &c.nodes[id]
 	if n.epoch == 0 {
 		req := &controllerv1.RegisterRequest{
-			ClusterId: c.img.ClusterID(), BrokerId: id, IncarnationId: fsm.UUID{0xe1, byte(id), byte(n.previousEpoch >> 8), byte(n.previousEpoch)}.Bytes(),
+			ClusterId: c.img.ClusterID(), BrokerId: id,
+			IncarnationId:       fsm.UUID{0xe1, byte(id), byte(n.previousEpoch >> 8), byte(n.previousEpoch)}.Bytes(),
 			PreviousBrokerEpoch: cmp.Or(n.previousEpoch, -1), Directories: [][]byte{directoryOf(id)}, Features: features(),
 			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: fmt.Sprint("b", id), Port: 9092}},
 		}
@@ -57,9 +58,12 @@ func (c *cluster) heartbeat(id int32) {
 		}
 		n.epoch = reply.GetBrokerEpoch()
 	}
-	c.step(active.Contacts{Contacts: []active.Contact{{BrokerID: id, BrokerEpoch: n.epoch, MetadataOffset: c.img.AppliedOffset(), At: c.now}}})
+	c.step(active.Contacts{
+		Contacts: []active.Contact{{BrokerID: id, BrokerEpoch: n.epoch, MetadataOffset: c.img.AppliedOffset(), At: c.now}},
+	})
 	if b, ok := c.img.Broker(id); ok && b.Fenced {
-		_, _ = ask(c, controller.Heartbeat, &controllerv1.SessionRequest{BrokerId: id, BrokerEpoch: n.epoch, MetadataOffset: c.img.AppliedOffset()})
+		_, _ = ask(c, controller.Heartbeat,
+			&controllerv1.SessionRequest{BrokerId: id, BrokerEpoch: n.epoch, MetadataOffset: c.img.AppliedOffset()})
 	}
 }
 
@@ -86,13 +90,16 @@ func (c *cluster) replicate() {
 			}
 		}
 		if len(isr) > len(p.ISR) {
-			item := &controllerv1.AlterPartition{TopicId: id.Topic.Bytes(), PartitionId: id.Partition, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch}
+			item := &controllerv1.AlterPartition{
+				TopicId: id.Topic.Bytes(), PartitionId: id.Partition, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch,
+			}
 			for _, b := range isr {
 				item.NewIsr = append(item.NewIsr, &controllerv1.ISRMember{BrokerId: b, BrokerEpoch: c.nodes[b].epoch})
 			}
 			i := slices.IndexFunc(requests, func(r *controllerv1.AlterPartitionsRequest) bool { return r.GetBrokerId() == p.Leader })
 			if i < 0 {
-				i, requests = len(requests), append(requests, &controllerv1.AlterPartitionsRequest{BrokerId: p.Leader, BrokerEpoch: c.nodes[p.Leader].epoch})
+				i, requests = len(requests), append(requests,
+					&controllerv1.AlterPartitionsRequest{BrokerId: p.Leader, BrokerEpoch: c.nodes[p.Leader].epoch})
 			}
 			requests[i].Partitions = append(requests[i].Partitions, item)
 		}
@@ -109,8 +116,13 @@ func (c *cluster) reportUsage() {
 		if !c.isUp(b) {
 			continue
 		}
-		dir := &controllerv1.DirectoryUsage{Directory: directoryOf(b), CapacityBytes: c.brokers[b].capacity, FreeBytes: c.brokers[b].capacity}
-		req := &controllerv1.ReportUsageRequest{BrokerId: b, BrokerEpoch: c.nodes[b].epoch, Sequence: c.now.Unix(), Replace: true, Directories: []*controllerv1.DirectoryUsage{dir}}
+		dir := &controllerv1.DirectoryUsage{
+			Directory: directoryOf(b), CapacityBytes: c.brokers[b].capacity, FreeBytes: c.brokers[b].capacity,
+		}
+		req := &controllerv1.ReportUsageRequest{
+			BrokerId: b, BrokerEpoch: c.nodes[b].epoch, Sequence: c.now.Unix(),
+			Replace: true, Directories: []*controllerv1.DirectoryUsage{dir},
+		}
 		for t, id := range c.ids {
 			usage := &controllerv1.TopicUsage{TopicId: id.Bytes()}
 			for i, p := range c.holders[t] {

@@ -52,7 +52,8 @@ func newChecker(s *start) *checker {
 		for _, p := range topic {
 			holders = append(holders, p.replicas)
 		}
-		k.end, k.holders, k.adding = append(k.end, slices.Clone(topic)), append(k.holders, holders), append(k.adding, make([][]int32, len(topic)))
+		k.end, k.holders, k.adding = append(k.end, slices.Clone(topic)), append(k.holders,
+			holders), append(k.adding, make([][]int32, len(topic)))
 	}
 	return k
 }
@@ -117,7 +118,8 @@ func (k *checker) fewestPairs(n int, usable func(id int) bool) int {
 	for range n {
 		best, fewest := int32(0), n*n
 		for id, b := range k.s.brokers {
-			if got, _ := k.s.sharing(append(chosen, int32(id))); got < fewest && !b.gone() && usable(id) && !slices.Contains(chosen, int32(id)) {
+			got, _ := k.s.sharing(append(chosen, int32(id)))
+			if got < fewest && !b.gone() && usable(id) && !slices.Contains(chosen, int32(id)) {
 				best, fewest = int32(id), got
 			}
 		}
@@ -138,7 +140,8 @@ func (k *checker) checkRoom(broker int32, free int64) {
 	}
 }
 
-// checkPlace checks where a partition ends. It may share a rack only if the broker that would avoid that lacks the room.
+// checkPlace checks where a partition ends.
+// It may share a rack only if the broker that would avoid that lacks the room.
 func (k *checker) checkPlace(name string, p partition, bytes []int64) {
 	if slices.ContainsFunc(p.replicas, func(id int32) bool { return k.s.brokers[id].gone() }) {
 		k.failIf(fmt.Errorf("the moves are incomplete: %s is on %v", name, p.replicas))
@@ -180,7 +183,8 @@ func (k *checker) checkLeaders(name string, topic []partition) {
 func (k *checker) racksFill(broker int) bool {
 	return !slices.ContainsFunc(slices.Concat(k.end...), func(p partition) bool {
 		pairs, _ := k.s.sharing(p.replicas)
-		return p.size > 0 && slices.Contains(p.replicas, int32(broker)) && k.fewestPairs(len(p.replicas), func(id int) bool { return id != broker }) <= pairs
+		return p.size > 0 && slices.Contains(p.replicas, int32(broker)) &&
+			k.fewestPairs(len(p.replicas), func(id int) bool { return id != broker }) <= pairs
 	})
 }
 
@@ -203,7 +207,8 @@ func (k *checker) checkEnd() float64 {
 	}
 	for id, b := range k.s.brokers {
 		if bytes[id] > b.capacity/100*81 && !k.racksFill(id) { // reported sizes are up to 1 % too small
-			k.misses = append(k.misses, fmt.Sprintf("a disk stays full: broker %d has %d of %d bytes", id, bytes[id], b.capacity))
+			k.misses = append(k.misses,
+				fmt.Sprintf("a disk stays full: broker %d has %d of %d bytes", id, bytes[id], b.capacity))
 		}
 	}
 	if r := k.s.span(bytes, "*"); k.s.kind == "fourth" && r.high > 1.15*r.low && !newGoal(k.s, k.end).cannotBeEven() {
@@ -226,11 +231,17 @@ func TestEachCheckCanFail(t *testing.T) {
 	// move takes partition 0 to other brokers, after some time.
 	move := func(k *checker, after time.Duration, to ...int32) {
 		from := k.end[0][0].replicas
-		k.changed(change{was: fsm.Partition{Replicas: from, ISR: from}, is: fsm.Partition{Replicas: to, ISR: to}, at: time.Unix(0, 0).Add(after)})
+		k.changed(change{
+			was: fsm.Partition{Replicas: from, ISR: from},
+			is:  fsm.Partition{Replicas: to, ISR: to}, at: time.Unix(0, 0).Add(after),
+		})
 	}
 	for want, plant := range map[string]func(*checker){
 		"the ISR shrinks": func(k *checker) {
-			k.changed(change{was: fsm.Partition{Replicas: []int32{0, 1}, ISR: []int32{0, 1}}, is: fsm.Partition{Replicas: []int32{2, 1}, ISR: []int32{1}}})
+			k.changed(change{
+				was: fsm.Partition{Replicas: []int32{0, 1}, ISR: []int32{0, 1}},
+				is:  fsm.Partition{Replicas: []int32{2, 1}, ISR: []int32{1}},
+			})
 		},
 		"the rack rule breaks":       func(k *checker) { move(k, 0, 0, 2) },
 		"a move is undone:":          func(k *checker) { move(k, 0, 2, 1); move(k, time.Second, 0, 1) },

@@ -55,15 +55,18 @@ type node struct {
 
 func newCluster(s *start, seed uint64) (*cluster, error) {
 	c := &cluster{
-		start: s, checker: newChecker(s), dice: rand.New(rand.NewPCG(seed, 0xc1)), now: time.Unix(2e9, 0), defaults: controller.KafkaDefaults(),
+		start: s, checker: newChecker(s), dice: rand.New(rand.NewPCG(seed, 0xc1)),
+		now: time.Unix(2e9, 0), defaults: controller.KafkaDefaults(),
 		outcomes: map[*active.Op]active.Outcome{}, nodes: make([]node, len(s.brokers)), copied: map[planner.ReplicaID]int64{},
 	}
 	c.began, c.rate = c.now, slices.Max(s.bytes(s.topics))/30+1
 	c.defaults.Topics = topicconfig.Static{
-		"balance.mode": "auto", "balance.dead.broker.ms": "40000", "balance.settle.ms": "10000", "balance.replica.stay.ms": fmt.Sprint(stay.Milliseconds()),
+		"balance.mode": "auto", "balance.dead.broker.ms": "40000", "balance.settle.ms": "10000",
+		"balance.replica.stay.ms": fmt.Sprint(stay.Milliseconds()),
 	}
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: fsm.UUID{0xc1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{0x11}}.Proto(), NextMetadataOffset: 1,
+		ClusterId: fsm.UUID{0xc1}.String(),
+		Lineage:   fsm.LineageID{Number: 1, UUID: fsm.UUID{0x11}}.Proto(), NextMetadataOffset: 1,
 	})
 	if err != nil {
 		return nil, err
@@ -75,9 +78,11 @@ func newCluster(s *start, seed uint64) (*cluster, error) {
 	}
 	req := &controllerv1.CreateTopicsRequest{}
 	for t, topic := range s.topics {
-		req.Topics = append(req.Topics, &controllerv1.CreatableTopic{Name: topicName(t), NumPartitions: -1, ReplicationFactor: -1})
+		req.Topics = append(req.Topics,
+			&controllerv1.CreatableTopic{Name: topicName(t), NumPartitions: -1, ReplicationFactor: -1})
 		for i, p := range topic {
-			req.Topics[t].Assignments = append(req.Topics[t].Assignments, &controllerv1.ReplicaAssignment{PartitionId: int32(i), BrokerIds: p.replicas})
+			req.Topics[t].Assignments = append(req.Topics[t].Assignments,
+				&controllerv1.ReplicaAssignment{PartitionId: int32(i), BrokerIds: p.replicas})
 		}
 	}
 	_, err = ask(c, controller.CreateTopics, req)
@@ -179,7 +184,9 @@ func (c *cluster) eachPartition(fn func(id fsm.PartitionID, topic int, p fsm.Par
 }
 
 // ask sends a request. Brokers ignore its error, because they repeat the request in the next tick.
-func ask[Req, Resp any](c *cluster, decide func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp], req Req) (reply Resp, _ error) {
+func ask[Req, Resp any](
+	c *cluster, decide func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp], req Req,
+) (reply Resp, _ error) {
 	op := active.NewOp(decide, req, &metadatav1.Cause{Principal: "User:sim"}, fsm.UUID{}).AllowStale()
 	c.step(active.Submitted{Op: op})
 	outcome, ok := c.outcomes[op]

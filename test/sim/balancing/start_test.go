@@ -94,7 +94,8 @@ func (s *start) addTopic(dice *rand.Rand, brokers, factor int) {
 	s.topics = append(s.topics, topic)
 }
 
-// place chooses the broker of a replica: in another rack and with few replicas of the topic, unless the start says otherwise.
+// place chooses the broker of a replica: in another rack and with few replicas of the topic, unless the start says
+// otherwise.
 func (s *start) place(dice *rand.Rand, taken []int32, used []float64) int32 {
 	best, lowest := int32(0), math.Inf(1)
 	for id := range int32(len(used)) {

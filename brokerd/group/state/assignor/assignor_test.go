@@ -16,7 +16,8 @@ func randomGroup(t *rapid.T, subscriptions int) Group {
 	}
 	var g Group
 	for range subscriptions {
-		g.Subscriptions = append(g.Subscriptions, rapid.SliceOfNDistinct(rapid.SampledFrom(topics), 0, len(topics), rapid.ID).Draw(t, "subscription"))
+		g.Subscriptions = append(g.Subscriptions,
+			rapid.SliceOfNDistinct(rapid.SampledFrom(topics), 0, len(topics), rapid.ID).Draw(t, "subscription"))
 	}
 	partition := rapid.Custom(func(t *rapid.T) Partition {
 		return Partition{[16]byte{rapid.ByteRange(4, 9).Draw(t, "topic")}, rapid.Int32Range(-1, 12).Draw(t, "number")}

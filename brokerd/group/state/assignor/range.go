@@ -1,7 +1,8 @@
 package assignor
 
 // Range splits each topic into consecutive ranges, one for each subscriber. So a member gets the same partition numbers
-// of topics with equal partition counts and subscribers, which a join of streams needs. It ignores previous assignments.
+// of topics with equal partition counts and subscribers, which a join of streams needs.
+// It ignores previous assignments.
 func Range(g Group) [][]Partition {
 	result := make([][]Partition, len(g.Members))
 	for _, p := range g.pools() {

@@ -98,8 +98,8 @@ func (u *uniform) fill(h *holdings, kept map[[16]byte][]bool) {
 
 // balance moves partitions from the members with the most to those with the fewest. It reports whether it moved any.
 //
-// A move updates each member in only one of the two rankings. That is enough: the two ends only come closer, so a member
-// that has given never receives in the same call, and the reverse.
+// A move updates each member in only one of the two rankings. That is enough: the two ends only come closer, so a
+// member that has given never receives in the same call, and the reverse.
 func (u *uniform) balance(h *holdings) (moved bool) {
 	lightest, heaviest := u.rank(h, 1), u.rank(h, -1)
 	for len(heaviest) > 0 && -heaviest[0].key >= lightest[0].key+2 {

@@ -41,20 +41,23 @@ func (p *profile) bytes() int {
 
 // bytesOf returns the memory that the budget records for a member.
 func (g *Group) bytesOf(m *member) int {
-	return MemberOverhead + len(g.id) + len(m.id) + m.bytes() + partitionBytes*(len(m.wanted)+len(m.assigned)+len(m.revoking))
+	return MemberOverhead + len(g.id) + len(m.id) + m.bytes() +
+		partitionBytes*(len(m.wanted)+len(m.assigned)+len(m.revoking))
 }
 
-// hasRoomForKeys reports whether the group stays within keysBytesMax with one more member. Each member has three records.
+// hasRoomForKeys reports whether the group stays within keysBytesMax with one more member.
+// Each member has three records.
 func (g *Group) hasRoomForKeys(id string) bool {
 	return 3*((len(g.members)+1)*len(g.id)+g.idBytes+len(id)) <= keysBytesMax
 }
 
-// checkBudget rejects a member that needs too much memory. A member that does not grow always passes, so existing groups
-// keep working while the budget is exhausted.
+// checkBudget rejects a member that needs too much memory. A member that does not grow always passes, so existing
+// groups keep working while the budget is exhausted.
 func (d *Draft) checkBudget(old member, id string, p *profile) *Refusal {
 	size := p.bytes()
 	if size > profileBytesMax {
-		return refuse(kerr.InvalidRequest, "the subscription needs %d bytes, and the limit is %d; use a regular expression", size, profileBytesMax)
+		return refuse(kerr.InvalidRequest,
+			"the subscription needs %d bytes, and the limit is %d; use a regular expression", size, profileBytesMax)
 	}
 	growth := size - old.bytes() + len(id) - len(old.id) + d.newPartitionsBytes(p.topics)
 	if old.id == "" {

@@ -79,7 +79,8 @@ func (d *Draft) joinClassic(c *machine.Call, req *kmsg.JoinGroupRequest) kmsg.Re
 // returns false if that is malformed.
 func classicProfile(protocols []kmsg.JoinGroupRequestProtocol, chosen int) (*profile, kmsg.ConsumerMemberMetadata, bool) {
 	var subscription kmsg.ConsumerMemberMetadata
-	if chosen < 0 || chosen >= len(protocols) || subscription.ReadFrom(protocols[chosen].Metadata) != nil || subscription.Version < 0 {
+	if chosen < 0 || chosen >= len(protocols) ||
+		subscription.ReadFrom(protocols[chosen].Metadata) != nil || subscription.Version < 0 {
 		return &profile{}, subscription, false
 	}
 	p := &profile{rack: text(subscription.Rack), protocols: protocols}
@@ -130,7 +131,8 @@ func (d *Draft) syncClassic(req *kmsg.SyncGroupRequest) kmsg.Response {
 	m, refusal := d.classicSender(req.MemberID, req.InstanceID, req.Generation)
 	switch {
 	case refusal != nil:
-	case req.ProtocolType != nil && *req.ProtocolType != ProtocolType, req.Protocol != nil && *req.Protocol != m.protocols[0].Name:
+	case req.ProtocolType != nil && *req.ProtocolType != ProtocolType,
+		req.Protocol != nil && *req.Protocol != m.protocols[0].Name:
 		refusal = kerr.InconsistentGroupProtocol
 	case m.epoch < d.g.targetEpoch.number && len(m.revoking) == 0:
 		refusal = d.askToRejoin(m)
@@ -155,7 +157,8 @@ func classicAssignment(img *fsm.Image, m *member, partitions []assignor.Partitio
 	}
 	for _, t := range byTopic(partitions) {
 		if topic, exists := img.Topic(t.id); exists {
-			encoded.Topics = append(encoded.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: topic.Name(), Partitions: t.numbers})
+			encoded.Topics = append(encoded.Topics,
+				kmsg.ConsumerMemberAssignmentTopic{Topic: topic.Name(), Partitions: t.numbers})
 		}
 	}
 	return encoded.AppendTo(nil)
@@ -186,7 +189,8 @@ func (d *Draft) canComplete(m *member) bool {
 	})
 }
 
-// askToRejoin starts the member's rebalance timeout, unless it runs already, and returns the error that makes it rejoin.
+// askToRejoin starts the member's rebalance timeout, unless it runs already, and returns the error that makes it
+// rejoin.
 func (d *Draft) askToRejoin(m *member) *kerr.Error {
 	if s := d.g.sessions[m.id]; s != nil && s.stepEnd.IsZero() {
 		d.g.setStepDeadline(m.id, d.env.Now)

@@ -73,7 +73,8 @@ type Env struct {
 	*Config
 	Now   time.Time
 	Image *fsm.Image
-	// TopicsChanged is the next metadata offset of the last image in which topics were created or deleted, or ACLs changed.
+	// TopicsChanged is the next metadata offset of the last image in which topics were created or deleted, or ACLs
+	// changed.
 	TopicsChanged int64
 	Budget        Budget
 	// ClassicMembersMax bounds a group that is converted back (group.max.size).

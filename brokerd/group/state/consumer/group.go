@@ -92,7 +92,8 @@ func (c counts[K]) add(key K, n int32) bool {
 func New(id string) *Group {
 	return &Group{
 		id: id, epoch: noEpoch, targetEpoch: noTargetEpoch, members: map[string]*member{}, resolved: map[string]*resolution{},
-		static: map[string]string{}, owners: counts[assignor.Partition]{}, topics: counts[string]{}, regexes: counts[string]{},
+		static: map[string]string{}, owners: counts[assignor.Partition]{},
+		topics: counts[string]{}, regexes: counts[string]{},
 		votes: counts[string]{}, protocols: counts[string]{}, hashedAt: -1, resolvedAt: map[string]int64{},
 		sessions: map[string]*session{}, unsettled: map[string]bool{},
 	}
@@ -333,9 +334,11 @@ func (g *Group) Describe(env Env) kmsg.ConsumerGroupDescribeResponseGroup {
 	slices.SortStableFunc(members, func(a, b *member) int { return cmp.Compare(b.epoch, a.epoch) })
 	for _, m := range members {
 		entry := kmsg.ConsumerGroupDescribeResponseGroupMember{
-			MemberID: m.id, InstanceID: nullable(m.instance), RackID: nullable(m.rack), MemberEpoch: m.epoch, ClientID: m.clientID,
+			MemberID: m.id, InstanceID: nullable(m.instance),
+			RackID: nullable(m.rack), MemberEpoch: m.epoch, ClientID: m.clientID,
 			ClientHost: m.host, SubscribedTopics: m.topics, SubscribedTopicRegex: &m.regex, MemberType: consumerMemberType,
-			Assignment: describeAssignment(env.Image, partitionsOf(m.assigned, m.revoking)), TargetAssignment: describeAssignment(env.Image, m.wanted),
+			Assignment:       describeAssignment(env.Image, partitionsOf(m.assigned, m.revoking)),
+			TargetAssignment: describeAssignment(env.Image, m.wanted),
 		}
 		if m.isClassic() {
 			entry.MemberType = classicMemberType
@@ -350,7 +353,8 @@ func describeAssignment(img *fsm.Image, partitions []assignor.Partition) kmsg.As
 	var out kmsg.Assignment
 	for _, t := range byTopic(partitions) {
 		if topic, exists := img.Topic(t.id); exists {
-			out.TopicPartitions = append(out.TopicPartitions, kmsg.AssignmentTopicPartition{TopicID: t.id, Topic: topic.Name(), Partitions: t.numbers})
+			out.TopicPartitions = append(out.TopicPartitions,
+				kmsg.AssignmentTopicPartition{TopicID: t.id, Topic: topic.Name(), Partitions: t.numbers})
 		}
 	}
 	return out

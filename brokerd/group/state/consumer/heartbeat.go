@@ -99,11 +99,13 @@ func (d *Draft) heartbeat(c *machine.Call, h *Heartbeat) kmsg.Response {
 	resp.MemberID, resp.MemberEpoch = &id, m.epoch
 	resp.HeartbeatIntervalMillis = int32(d.timeouts.Heartbeat.Milliseconds())
 	// A client sends all fields after an error or a timeout, when it may have missed its assignment.
-	full := h.RebalanceTimeoutMillis >= 0 && (h.SubscribedTopicNames != nil || h.SubscribedTopicRegex != nil) && h.Topics != nil
+	full := h.RebalanceTimeoutMillis >= 0 &&
+		(h.SubscribedTopicNames != nil || h.SubscribedTopicRegex != nil) && h.Topics != nil
 	if full || h.MemberEpoch != before.epoch || m.assignment != before && !slices.Equal(m.assigned, before.assigned) {
 		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{}
 		for _, t := range byTopic(partitionsOf(m.assigned)) {
-			resp.Assignment.Topics = append(resp.Assignment.Topics, kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: t.id, Partitions: t.numbers})
+			resp.Assignment.Topics = append(resp.Assignment.Topics,
+				kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: t.id, Partitions: t.numbers})
 		}
 	}
 	return resp
@@ -116,7 +118,8 @@ func (d *Draft) sender(h *Heartbeat) (member, *Refusal) {
 		// The same member id may join again, for example because the first response was lost. A classic member cannot
 		// say that it restarts, so it is replaced as in a classic group.
 		if old.id != "" && old.id != h.MemberID && old.epoch != awayEpoch && !old.isClassic() {
-			return old, refuse(kerr.UnreleasedInstanceID, "instance id %.60q belongs to member %.60q on %s; stop that consumer, or wait until its session ends",
+			return old, refuse(kerr.UnreleasedInstanceID,
+				"instance id %.60q belongs to member %.60q on %s; stop that consumer, or wait until its session ends",
 				old.instance, old.id, old.host)
 		}
 		return old, nil
@@ -129,7 +132,8 @@ func (d *Draft) sender(h *Heartbeat) (member, *Refusal) {
 	case h.MemberEpoch == m.previousEpoch && m.epoch != awayEpoch && ownedIn(h.Topics).within(m.assigned):
 		// The response with the new epoch was lost.
 	default:
-		return member{}, refuse(kerr.FencedMemberEpoch, "the member epoch is %d, expected %d; give up all partitions and join again", h.MemberEpoch, m.epoch)
+		return member{}, refuse(kerr.FencedMemberEpoch,
+			"the member epoch is %d, expected %d; give up all partitions and join again", h.MemberEpoch, m.epoch)
 	}
 	return *m, nil
 }
@@ -142,7 +146,8 @@ func (g *Group) find(id string, instance *string) (*member, *Refusal) {
 			return nil, refuse(kerr.UnknownMemberID, "the group has no member with instance id %.60q; join again", *instance)
 		}
 		if owner != id {
-			return nil, refuse(kerr.FencedInstanceID, "instance id %.60q has passed to member %.60q; give each consumer its own group.instance.id", *instance, owner)
+			return nil, refuse(kerr.FencedInstanceID,
+				"instance id %.60q has passed to member %.60q; give each consumer its own group.instance.id", *instance, owner)
 		}
 	}
 	m := g.members[id]
@@ -161,8 +166,8 @@ func (g *Group) predecessor(id, instance string) member {
 	return member{profile: noProfile, target: noTarget, assignment: noAssignment}
 }
 
-// profile returns the sender's profile after this heartbeat. Null fields are unchanged, except in a join. It returns old
-// itself if nothing changes.
+// profile returns the sender's profile after this heartbeat. Null fields are unchanged, except in a join. It returns
+// old itself if nothing changes.
 func (h *Heartbeat) profile(c *machine.Call, old *profile) *profile {
 	p := *old
 	if h.IsJoin() {
@@ -192,10 +197,12 @@ func (d *Draft) admits(old member, id string, p *profile) *Refusal {
 		return nil
 	}
 	if old.id == "" && len(d.g.members) >= d.env.MembersMax {
-		return refuse(kerr.GroupMaxSizeReached, "the group has %d members, which is the limit; raise group.consumer.max.size", len(d.g.members))
+		return refuse(kerr.GroupMaxSizeReached,
+			"the group has %d members, which is the limit; raise group.consumer.max.size", len(d.g.members))
 	}
 	if len(id) > len(old.id) && !d.g.hasRoomForKeys(id) {
-		return refuse(kerr.GroupMaxSizeReached, "the ids of the group and its %d members are too long for more members; use shorter ids", len(d.g.members))
+		return refuse(kerr.GroupMaxSizeReached,
+			"the ids of the group and its %d members are too long for more members; use shorter ids", len(d.g.members))
 	}
 	if p.regex != old.regex && p.regex != "" {
 		if refusal := checkRegex(p.regex); refusal != nil {
@@ -209,7 +216,8 @@ func (d *Draft) admits(old member, id string, p *profile) *Refusal {
 func (d *Draft) advance(old member, id string, p *profile, owned ownedList) *member {
 	g := d.g
 	if !g.HasRecords() {
-		d.put(change{kind: epochKey, value: &groupEpoch{number: firstEpoch}}, change{kind: targetEpochKey, value: &targetEpoch{number: firstEpoch}})
+		d.put(change{kind: epochKey, value: &groupEpoch{number: firstEpoch}},
+			change{kind: targetEpochKey, value: &targetEpoch{number: firstEpoch}})
 	}
 	resubscribed := p.subscription != old.subscription &&
 		(!slices.Equal(p.topics, old.topics) || !slices.Equal(g.matches(p.regex), g.matches(old.regex)))

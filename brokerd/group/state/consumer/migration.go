@@ -66,7 +66,8 @@ func (d *Draft) Upgrade(classic ClassicGroup) *Refusal {
 	}
 	// No hash is stored, so the join that follows raises the epoch even if it subscribes to nothing. That replaces an
 	// assignment that a running rebalance had left incomplete.
-	d.put(change{kind: epochKey, value: &groupEpoch{number: epoch}}, change{kind: targetEpochKey, value: &targetEpoch{number: epoch}})
+	d.put(change{kind: epochKey, value: &groupEpoch{number: epoch}},
+		change{kind: targetEpochKey, value: &targetEpoch{number: epoch}})
 	return nil
 }
 
@@ -94,9 +95,10 @@ func (d *Draft) Downgrade() {
 		chosen := slices.IndexFunc(m.protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return p.Name == *classic.Protocol })
 		classic.Members = append(classic.Members, kmsg.GroupMetadataValueMember{
 			MemberID: m.id, InstanceID: nullable(m.instance), ClientID: m.clientID, ClientHost: m.host,
-			SessionTimeoutMillis: int32(m.session.Milliseconds()), RebalanceTimeoutMillis: int32(m.rebalanceTimeout.Milliseconds()),
-			Subscription: m.protocols[max(0, chosen)].Metadata,
-			Assignment:   classicAssignment(d.env.Image, m, partitionsOf(m.assigned, m.revoking)),
+			SessionTimeoutMillis:   int32(m.session.Milliseconds()),
+			RebalanceTimeoutMillis: int32(m.rebalanceTimeout.Milliseconds()),
+			Subscription:           m.protocols[max(0, chosen)].Metadata,
+			Assignment:             classicAssignment(d.env.Image, m, partitionsOf(m.assigned, m.revoking)),
 		})
 		classic.Generation = max(classic.Generation, m.epoch)
 		settled = settled && m.isSettled(g.targetEpoch.number)

@@ -117,7 +117,8 @@ func Decode(r machine.Record) (*Record, error) {
 	return &Record{group, c}, nil
 }
 
-// appendTag ends a struct. No struct has more than one tagged field, and its tag is 0. field is nil if it has the default.
+// appendTag ends a struct. No struct has more than one tagged field, and its tag is 0.
+// field is nil if it has the default.
 func appendTag(b, field []byte) []byte {
 	if field == nil {
 		return append(b, 0)

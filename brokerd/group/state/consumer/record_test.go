@@ -35,7 +35,9 @@ var kafkaRecords = []struct {
 		"0006000167", "00000000000601000800000000000003e8",
 	},
 	{
-		change{profileKey, "m", subscribed(profile{instance: "i", rack: "r", clientID: "c", host: "/h", rebalanceTimeout: 3 * time.Second, preferred: "range"}, "f.*", "foo", "bar")},
+		change{profileKey, "m", subscribed(profile{
+			instance: "i", rack: "r", clientID: "c", host: "/h", rebalanceTimeout: 3 * time.Second, preferred: "range",
+		}, "f.*", "foo", "bar")},
 		"000500016700016d", "0000026902720263032f68030462617204666f6f04662e2a00000bb80672616e676500",
 	},
 	{
@@ -50,7 +52,13 @@ var kafkaRecords = []struct {
 		"000700016700016d", "000002010000000000000000000000000000000300000000000000020000",
 	},
 	{
-		change{assignmentKey, "m", &assignment{epoch: 5, previousEpoch: 4, assigned: []grant{{partition(0), 3}, {partition(2), 5}}, revoking: []grant{{partition(1), 2}}}},
+		change{
+			assignmentKey, "m",
+			&assignment{
+				epoch: 5, previousEpoch: 4, assigned: []grant{{partition(0), 3}, {partition(2), 5}},
+				revoking: []grant{{partition(1), 2}},
+			},
+		},
 		"000800016700016d", "0000000000050000000401020100000000000000000000000000000003000000000000000201000903000000030000000502010000000000000000000000000000000200000001010005020000000200",
 	},
 	{

@@ -80,7 +80,8 @@ func (d *Draft) Resolve(j *Job) {
 		return
 	}
 	old := g.matches(j.regex)
-	if growth := namesBytes(j.topics) - namesBytes(old) + d.newPartitionsBytes(j.topics); growth > 0 && !d.env.Budget.Allows(Owner{d.g.id, sharedHost}, growth) {
+	growth := namesBytes(j.topics) - namesBytes(old) + d.newPartitionsBytes(j.topics)
+	if growth > 0 && !d.env.Budget.Allows(Owner{d.g.id, sharedHost}, growth) {
 		return
 	}
 	d.resolved = j

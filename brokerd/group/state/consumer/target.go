@@ -10,8 +10,8 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// refresh raises the group epoch if changed is set or the subscribed topics have changed. Then it computes a new target,
-// if that is due and the budget of the sender's host has room.
+// refresh raises the group epoch if changed is set or the subscribed topics have changed. Then it computes a new
+// target, if that is due and the budget of the sender's host has room.
 func (d *Draft) refresh(host string, changed bool) {
 	g := d.g
 	if d.probe {
@@ -49,7 +49,8 @@ func (g *Group) topicsHash(img *fsm.Image) int64 {
 	return g.hashed
 }
 
-// assignor returns the name of the assignor that most members ask for. The order of group.consumer.assignors breaks a tie.
+// assignor returns the name of the assignor that most members ask for.
+// The order of group.consumer.assignors breaks a tie.
 func (g *Group) assignor(cfg *Config) string {
 	best := cfg.Assignors[0]
 	for _, name := range cfg.Assignors {
@@ -127,7 +128,8 @@ func (d *Draft) reconcile(m *member, owned ownedList) {
 		}
 	}
 	slices.SortFunc(next.assigned, compareGrants)
-	if next.epoch != m.epoch || next.incomplete != m.incomplete || len(m.revoking) > 0 || !slices.Equal(next.assigned, m.assigned) {
+	if next.epoch != m.epoch || next.incomplete != m.incomplete ||
+		len(m.revoking) > 0 || !slices.Equal(next.assigned, m.assigned) {
 		d.put(change{assignmentKey, m.id, next})
 	}
 }

@@ -29,7 +29,8 @@ func balanceStatus(s *session.Session) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var b inspect.Balance
 			err := s.WithQuorum(cmd, "describe the balancer", func(ctx context.Context, c *client.Client) error {
-				resp, err := c.DescribeBalance(ctx, &controllerv1.DescribeBalanceRequest{Context: session.RequestContext("DescribeBalance"), Fresh: true})
+				resp, err := c.DescribeBalance(ctx,
+					&controllerv1.DescribeBalanceRequest{Context: session.RequestContext("DescribeBalance"), Fresh: true})
 				b = inspect.BalanceOf(resp)
 				return err
 			})
@@ -60,7 +61,8 @@ replicas at a time; "skiff reassign list --wait" follows them.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var resp *controllerv1.ApplyBalanceResponse
 			err := s.WithQuorum(cmd, "apply the plan", func(ctx context.Context, c *client.Client) (err error) {
-				resp, err = c.ApplyBalance(ctx, &controllerv1.ApplyBalanceRequest{Context: session.RequestContext("ApplyBalance"), ValidateOnly: dryRun})
+				resp, err = c.ApplyBalance(ctx,
+					&controllerv1.ApplyBalanceRequest{Context: session.RequestContext("ApplyBalance"), ValidateOnly: dryRun})
 				return err
 			})
 			if err != nil {

@@ -23,7 +23,8 @@ import (
 func BrokerCommand() *cobra.Command {
 	cmd := session.ParentCommand("broker", "Inspect, drain, fence and remove brokers")
 	s := session.New(cmd)
-	cmd.AddCommand(s.AsOfFlag(brokerList(s)), s.AsOfFlag(brokerDescribe(s)), brokerDrain(s), brokerFence(s), brokerResume(s), brokerRemove(s), brokerUnregister(s),
+	cmd.AddCommand(s.AsOfFlag(brokerList(s)), s.AsOfFlag(brokerDescribe(s)),
+		brokerDrain(s), brokerFence(s), brokerResume(s), brokerRemove(s), brokerUnregister(s),
 		brokerWait(s), brokerAdopt(s), brokerPurge(s))
 	return cmd
 }
@@ -52,7 +53,8 @@ show whether a broker is drained. SIZE and FREE need Describe on the cluster.`,
 				if d := b.FullestDisk(); d != nil {
 					free = freeText(*d)
 				}
-				table.Add(b.ID, b.State, session.OrEmpty(b.Epoch), b.Rack, b.Led, b.Replicas, b.OutOfISR, session.KnownSize(b.SizeBytes), free, b.Hold,
+				table.Add(b.ID, b.State, session.OrEmpty(b.Epoch), b.Rack, b.Led,
+					b.Replicas, b.OutOfISR, session.KnownSize(b.SizeBytes), free, b.Hold,
 					directoryCount(b), session.OrEmpty(b.Connections), strings.Join(b.Listeners, " "))
 			}
 			return output.Print(cmd.OutOrStdout(), s.Format, list, session.WithoutEmpty(table, "size", "free", "hold"))
@@ -207,13 +209,14 @@ func holdCommand(s *session.Session, hold metadatav1.BrokerHold, cmd *cobra.Comm
 		if err != nil {
 			return err
 		}
-		return s.Mutate(cmd, dryRun, session.Mutation{Verb: cmd.Name(), Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-			resp, err := c.HoldBroker(ctx, &controllerv1.HoldBrokerRequest{Context: session.RequestContext("HoldBroker"), BrokerId: id, Hold: hold, ValidateOnly: dryRun})
-			if err == nil {
-				noteHold(cmd, id, resp)
-			}
-			return session.Outcome{Items: []session.ItemOutcome{session.Item(fmt.Sprintf("broker %d", id), resp.GetError())}, DryRun: resp.GetDryRun()}, err
-		}})
+		return s.Mutate(cmd, dryRun, session.Mutation{Verb: cmd.Name(),
+			Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+				resp, err := c.HoldBroker(ctx, &controllerv1.HoldBrokerRequest{Context: session.RequestContext("HoldBroker"), BrokerId: id, Hold: hold, ValidateOnly: dryRun})
+				if err == nil {
+					noteHold(cmd, id, resp)
+				}
+				return session.Outcome{Items: []session.ItemOutcome{session.Item(fmt.Sprintf("broker %d", id), resp.GetError())}, DryRun: resp.GetDryRun()}, err
+			}})
 	}
 	return session.DryRunFlag(cmd, &dryRun)
 }
@@ -231,7 +234,8 @@ func noteHold(cmd *cobra.Command, id int32, resp *controllerv1.HoldBrokerRespons
 func brokerUnregister(s *session.Session) *cobra.Command {
 	var dryRun, keepCertificate bool
 	cmd := &cobra.Command{
-		Use: "unregister ID", Short: "Delete a stopped broker's registration, and leave its replicas assigned", Args: session.OneArg,
+		Use:   "unregister ID",
+		Short: "Delete a stopped broker's registration, and leave its replicas assigned", Args: session.OneArg,
 		Long: `Remove a broker's registration. The broker leaves all ISRs and stops leading partitions, but stays
 in their replica lists.
 
@@ -245,21 +249,25 @@ will return, for example with an empty disk.`,
 			if err != nil {
 				return err
 			}
-			return s.Mutate(cmd, dryRun, session.Mutation{Verb: "unregister", Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-				resp, err := c.UnregisterBroker(ctx, &controllerv1.UnregisterBrokerRequest{
-					Context: session.RequestContext("UnregisterBroker"), BrokerId: id, ValidateOnly: dryRun, KeepCertificate: keepCertificate,
-				})
-				out := session.Outcome{Items: []session.ItemOutcome{session.Item(fmt.Sprintf("broker %d", id), resp.GetError())}, DryRun: resp.GetDryRun()}
-				if warning := resp.GetWarning(); warning != "" {
-					out.Notes = append(out.Notes, "warning: "+human.Printable(warning))
-				}
-				if name := human.Printable(resp.GetDenied()); name != "" && !dryRun {
-					out.Notes = append(out.Notes, fmt.Sprintf("the certificates of %[1]s are denied; `skiff pki allow %[1]s` undoes that", name))
-				}
-				return out, err
-			}})
+			return s.Mutate(cmd, dryRun, session.Mutation{Verb: "unregister",
+				Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+					resp, err := c.UnregisterBroker(ctx, &controllerv1.UnregisterBrokerRequest{
+						Context: session.RequestContext("UnregisterBroker"), BrokerId: id,
+						ValidateOnly: dryRun, KeepCertificate: keepCertificate,
+					})
+					out := session.Outcome{Items: []session.ItemOutcome{session.Item(fmt.Sprintf("broker %d", id), resp.GetError())}, DryRun: resp.GetDryRun()}
+					if warning := resp.GetWarning(); warning != "" {
+						out.Notes = append(out.Notes, "warning: "+human.Printable(warning))
+					}
+					if name := human.Printable(resp.GetDenied()); name != "" && !dryRun {
+						out.Notes = append(out.Notes,
+							fmt.Sprintf("the certificates of %[1]s are denied; `skiff pki allow %[1]s` undoes that", name))
+					}
+					return out, err
+				}})
 		},
 	}
-	cmd.Flags().BoolVar(&keepCertificate, "keep-certificate", false, "do not deny the broker's certificate, so that it can register again")
+	cmd.Flags().BoolVar(&keepCertificate, "keep-certificate", false,
+		"do not deny the broker's certificate, so that it can register again")
 	return session.DryRunFlag(cmd, &dryRun)
 }

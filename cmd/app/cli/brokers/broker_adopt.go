@@ -68,9 +68,12 @@ To attach a broker that belongs to a different cluster, also pass --cluster-id.`
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.run(cmd) },
 	}
 	flags := cmd.Flags()
-	flags.StringArrayVar(&a.dirs, "data-dir", nil, "the broker's data `DIRECTORY`; repeat for each entry of log.dirs, in the same order")
-	flags.StringVar(&a.metadataDir, "metadata-dir", "", "the broker's metadata.log.dir, if it is not in its first data directory")
-	flags.StringVar(&a.clusterID, "cluster-id", "", "the quorum's cluster `ID`; required if the broker belongs to a different cluster")
+	flags.StringArrayVar(&a.dirs, "data-dir", nil,
+		"the broker's data `DIRECTORY`; repeat for each entry of log.dirs, in the same order")
+	flags.StringVar(&a.metadataDir, "metadata-dir", "",
+		"the broker's metadata.log.dir, if it is not in its first data directory")
+	flags.StringVar(&a.clusterID, "cluster-id", "",
+		"the quorum's cluster `ID`; required if the broker belongs to a different cluster")
 	flags.BoolVar(&a.yes, "yes", false, "apply the changes")
 	flags.BoolVar(&a.dryRun, "dry-run", false, "show the changes without applying them")
 	return cmd
@@ -119,7 +122,8 @@ func (a *adopting) apply(cmd *cobra.Command, plan *logdir.Adoption, result adopt
 	result.Changed = a.yes && plan.NotNeeded == ""
 	if result.Changed {
 		if err := plan.Run(); err != nil {
-			return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("adopt: %v", err), Fix: "repeat the command; it resumes where it stopped", Err: err}
+			return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("adopt: %v",
+				err), Fix: "repeat the command; it resumes where it stopped", Err: err}
 		}
 	}
 	if err := output.Print(cmd.OutOrStdout(), a.session.Format, result, result.table()); err != nil {
@@ -147,7 +151,8 @@ func adoptError(err error) error {
 
 func describeAdoption(dir string, plan *logdir.Adoption, theirs *fsm.Image) adoptResult {
 	r := adoptResult{
-		BrokerID: plan.NodeID, Directory: dir, To: theirs.Lineage().ID.String(), FromCluster: plan.OldClusterID, ToCluster: theirs.ClusterID(),
+		BrokerID: plan.NodeID, Directory: dir, To: theirs.Lineage().ID.String(),
+		FromCluster: plan.OldClusterID, ToCluster: theirs.ClusterID(),
 		NotNeeded: plan.NotNeeded, Kept: []string{}, Put: []putReplica{}, Aside: plan.Aside,
 	}
 	if plan.Ours != nil {

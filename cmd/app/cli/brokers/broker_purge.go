@@ -68,7 +68,8 @@ restore is confirmed, deleting them requires --force.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&p.dir, "data-dir", "", "the broker's data `DIRECTORY` (log.dirs)")
-	flags.StringVar(&p.metadataDir, "metadata-dir", "", "`DIRECTORY` of the broker's metadata log, if it is not inside --data-dir")
+	flags.StringVar(&p.metadataDir, "metadata-dir", "",
+		"`DIRECTORY` of the broker's metadata log, if it is not inside --data-dir")
 	flags.StringVar(&p.topic, "topic", "", "select only the topic with this `NAME` or id")
 	flags.DurationVar(&p.olderThan, "older-than", 0, "select only replicas that have been strays for at least this long")
 	flags.BoolVar(&p.givenUp, "given-up", false, "select only the truncated records that may have been acknowledged")
@@ -83,7 +84,8 @@ func (p *purging) run(cmd *cobra.Command) error {
 		return exit.Usage(cmd.CommandPath()+" --help", "--data-dir is required")
 	}
 	if _, err := os.Stat(filepath.Join(p.dir, stray.Dir)); err != nil {
-		return exit.Failed("pass a directory from the broker's log.dirs", "%s is not a broker's data directory: %v", p.dir, err)
+		return exit.Failed("pass a directory from the broker's log.dirs", "%s is not a broker's data directory: %v",
+			p.dir, err)
 	}
 	if p.yes && !p.force {
 		if err := p.checkConfirmed(); err != nil {
@@ -130,7 +132,8 @@ func (p *purging) checkConfirmed() error {
 	}
 	img, _, err := metadata.ReadImage(dir)
 	if err != nil {
-		return exit.Failed(restore.FixForMetadata(err, "pass --metadata-dir, or skip the check with --force"), "cannot read the broker's metadata to check for an unconfirmed restore: %v", err)
+		return exit.Failed(restore.FixForMetadata(err, "pass --metadata-dir, or skip the check with --force"),
+			"cannot read the broker's metadata to check for an unconfirmed restore: %v", err)
 	}
 	if !img.Confirmed() {
 		return exit.Failed("check `skiff topic undelete --list` and run `skiff quorum confirm` first, or pass --force",

@@ -22,7 +22,8 @@ import (
 func brokerRemove(s *session.Session) *cobra.Command {
 	req, noWait := &controllerv1.RemoveBrokersRequest{}, false
 	cmd := &cobra.Command{
-		Use: "remove ID...", Short: "Move all replicas off brokers, and remove them from the cluster", Args: session.AtLeastOneArg,
+		Use: "remove ID...", Short: "Move all replicas off brokers, and remove them from the cluster",
+		Args: session.AtLeastOneArg,
 		Long: `Drain brokers, move their replicas to the others, and unregister them. The brokers may be dead.
 The command refuses if the others lack room, racks or number, or if a partition has no leader.
 
@@ -47,7 +48,8 @@ certificate is denied unless you pass --keep-certificate.`,
 			return awaitRemoval(s, cmd, brokers)
 		},
 	}
-	cmd.Flags().BoolVar(&req.KeepCertificate, "keep-certificate", false, "do not deny the certificates, so that new brokers can use them")
+	cmd.Flags().BoolVar(&req.KeepCertificate, "keep-certificate", false,
+		"do not deny the certificates, so that new brokers can use them")
 	cmd.Flags().BoolVar(&req.Cancel, "cancel", false, "end the removal and resume the brokers; running moves finish")
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, "return once the removal is recorded")
 	return session.DryRunFlag(cmd, &req.ValidateOnly)
@@ -127,7 +129,8 @@ func awaitRemoval(s *session.Session, cmd *cobra.Command, brokers []int32) error
 // readRemoval updates the task, and returns how many of the brokers are still being removed.
 func readRemoval(s *session.Session, cmd *cobra.Command, brokers []int32, task *output.Task) (left int, _ error) {
 	err := s.WithQuorum(cmd, "read the progress", func(ctx context.Context, c *client.Client) error {
-		resp, err := c.DescribeBalance(ctx, &controllerv1.DescribeBalanceRequest{Context: session.RequestContext("DescribeBalance")})
+		resp, err := c.DescribeBalance(ctx,
+			&controllerv1.DescribeBalanceRequest{Context: session.RequestContext("DescribeBalance")})
 		if err != nil {
 			return err
 		}
@@ -139,7 +142,8 @@ func readRemoval(s *session.Session, cmd *cobra.Command, brokers []int32, task *
 			}
 		}
 		task.Total = max(task.Total, replicas)
-		task.Done, task.Detail = task.Total-replicas, cmp.Or(strings.Join(b.Problems, "; "), b.Waiting, strings.Join(states, "; "))
+		task.Done, task.Detail = task.Total-replicas, cmp.Or(strings.Join(b.Problems, "; "),
+			b.Waiting, strings.Join(states, "; "))
 		return nil
 	})
 	return left, err
@@ -159,7 +163,8 @@ func checkRemoved(s *session.Session, cmd *cobra.Command, brokers []int32) error
 	}
 	for _, id := range brokers {
 		if !slices.Contains(resp.GetSkipped(), id) {
-			return exit.Failed(fmt.Sprintf("skiff explain broker %d", id), "broker %d is in the cluster: its removal was cancelled, or a new broker has its id", id)
+			return exit.Failed(fmt.Sprintf("skiff explain broker %d", id),
+				"broker %d is in the cluster: its removal was cancelled, or a new broker has its id", id)
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "broker %d was removed\n", id)
 	}

@@ -119,7 +119,8 @@ func readReadiness(ctx context.Context, s *session.Session, id int32) (r inspect
 }
 
 // confirmedImage returns metadata that is as new as the active controller's. Without a controller a dead broker is
-// never fenced, so older metadata proves nothing. heardMs is the time of the broker's last heartbeat, if it is positive.
+// never fenced, so older metadata proves nothing.
+// heardMs is the time of the broker's last heartbeat, if it is positive.
 func confirmedImage(ctx context.Context, s *session.Session, id int32) (_ *fsm.Image, heardMs int64, _ error) {
 	c, _, err := s.Quorum(ctx)
 	if err != nil {

@@ -41,12 +41,15 @@ are lost. Until recovery.election.wait.ms has passed, it also requires --now.`,
 		case unclean && !awaiting && !preferred && !now:
 			return elect(s, cmd, controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN, names, dryRun)
 		}
-		return exit.Usage("pass exactly one of --preferred, --unclean and --awaiting; --now requires --awaiting", "missing or conflicting election type")
+		return exit.Usage("pass exactly one of --preferred, --unclean and --awaiting; --now requires --awaiting",
+			"missing or conflicting election type")
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&preferred, "preferred", false, "elect the first replica of each partition, if it is in sync")
-	flags.BoolVar(&unclean, "unclean", false, "where there is no leader, elect the live replica with the longest log; may lose records")
-	flags.BoolVar(&awaiting, "awaiting", false, "after a restore, elect leaders without the missing brokers; may lose records")
+	flags.BoolVar(&unclean, "unclean", false,
+		"where there is no leader, elect the live replica with the longest log; may lose records")
+	flags.BoolVar(&awaiting, "awaiting", false,
+		"after a restore, elect leaders without the missing brokers; may lose records")
 	flags.BoolVar(&now, "now", false, "with --awaiting: do not wait for recovery.election.wait.ms to pass")
 	flags.BoolVar(&dryRun, "dry-run", false, "show the result of the elections without changing anything")
 	return cmd
@@ -62,12 +65,15 @@ func elect(s *session.Session, cmd *cobra.Command, kind controllerv1.ElectionTyp
 		}
 		partitions = append(partitions, &controllerv1.TopicPartition{Topic: topic, PartitionId: partition})
 	}
-	return s.Mutate(cmd, dryRun, session.Mutation{Verb: "elect", Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-		resp, err := c.ElectLeaders(ctx, &controllerv1.ElectLeadersRequest{Context: session.RequestContext("ElectLeaders"), Type: kind, Partitions: partitions, ValidateOnly: dryRun})
-		out := session.Outcome{DryRun: resp.GetDryRun()}
-		for _, p := range resp.GetPartitions() {
-			out.Items = append(out.Items, session.Item(session.PartitionText(p.GetTopic(), p.GetPartitionId()), p.GetError()))
-		}
-		return out, err
-	}})
+	return s.Mutate(cmd, dryRun, session.Mutation{Verb: "elect",
+		Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+			resp, err := c.ElectLeaders(ctx, &controllerv1.ElectLeadersRequest{
+				Context: session.RequestContext("ElectLeaders"), Type: kind, Partitions: partitions, ValidateOnly: dryRun,
+			})
+			out := session.Outcome{DryRun: resp.GetDryRun()}
+			for _, p := range resp.GetPartitions() {
+				out.Items = append(out.Items, session.Item(session.PartitionText(p.GetTopic(), p.GetPartitionId()), p.GetError()))
+			}
+			return out, err
+		}})
 }

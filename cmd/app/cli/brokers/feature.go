@@ -20,8 +20,10 @@ func FeatureCommand() *cobra.Command {
 	cmd := session.ParentCommand("feature", "List, upgrade and downgrade feature levels")
 	s := session.New(cmd)
 	cmd.AddCommand(s.AsOfFlag(featureList(s)),
-		featureUpdate(s, "upgrade", "Raise feature levels; all brokers and quorum nodes must support them", controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE),
-		featureUpdate(s, "downgrade", "Lower feature levels, if nothing depends on the current level", controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE))
+		featureUpdate(s, "upgrade", "Raise feature levels; all brokers and quorum nodes must support them",
+			controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE),
+		featureUpdate(s, "downgrade", "Lower feature levels, if nothing depends on the current level",
+			controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE))
 	return cmd
 }
 
@@ -88,15 +90,16 @@ func featureUpdate(s *session.Session, verb, short string, kind controllerv1.Fea
 				}
 				updates = append(updates, &controllerv1.FeatureUpdate{Name: name, Level: int32(level), Type: kind})
 			}
-			change := session.Mutation{Verb: verb, Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-				req := &controllerv1.UpdateFeaturesRequest{Context: session.RequestContext("UpdateFeatures"), Updates: updates, ValidateOnly: dryRun}
-				resp, err := c.UpdateFeatures(ctx, req)
-				out := session.Outcome{DryRun: resp.GetDryRun()}
-				for _, feature := range resp.GetFeatures() {
-					out.Items = append(out.Items, session.Item("feature "+feature.GetName(), feature.GetError()))
-				}
-				return out, err
-			}}
+			change := session.Mutation{Verb: verb,
+				Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+					req := &controllerv1.UpdateFeaturesRequest{Context: session.RequestContext("UpdateFeatures"), Updates: updates, ValidateOnly: dryRun}
+					resp, err := c.UpdateFeatures(ctx, req)
+					out := session.Outcome{DryRun: resp.GetDryRun()}
+					for _, feature := range resp.GetFeatures() {
+						out.Items = append(out.Items, session.Item("feature "+feature.GetName(), feature.GetError()))
+					}
+					return out, err
+				}}
 			if !dryRun {
 				s.WarnIrreversible(cmd, change)
 			}

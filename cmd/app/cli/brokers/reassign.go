@@ -34,7 +34,8 @@ func ReassignCommand() *cobra.Command {
 func reassignList(s *session.Session) *cobra.Command {
 	wait := false
 	cmd := &cobra.Command{
-		Use: "list", Short: "List running reassignments, how much they have copied and what they are waiting for", Args: session.NoArgs,
+		Use: "list", Short: "List running reassignments, how much they have copied and what they are waiting for",
+		Args: session.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if wait && s.AsOf != "" {
 				return exit.Usage("pass only one of them", "--wait and --as-of cannot be combined")
@@ -45,7 +46,8 @@ func reassignList(s *session.Session) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := output.Print(cmd.OutOrStdout(), s.Format, moves, movesTable(moves)); err != nil || !wait || len(moves) == 0 {
+			if err := output.Print(cmd.OutOrStdout(), s.Format, moves, movesTable(moves)); err != nil ||
+				!wait || len(moves) == 0 {
 				return err
 			}
 			return awaitMoves(s, cmd, targetsOf(moves))
@@ -66,7 +68,8 @@ func movesTable(moves []inspect.Move) output.Rows {
 		if m.SecondsLeft != nil {
 			left = human.Duration(time.Duration(*m.SecondsLeft) * time.Second)
 		}
-		table.Add(m.Topic, m.Partition, m.Leader, session.IDs(m.Replicas), session.IDs(m.ISR), session.IDs(m.Adding), session.IDs(m.Removing), copied, total, left, m.Reason, strings.Join(m.Waits, "; "))
+		table.Add(m.Topic, m.Partition, m.Leader, session.IDs(m.Replicas), session.IDs(m.ISR),
+			session.IDs(m.Adding), session.IDs(m.Removing), copied, total, left, m.Reason, strings.Join(m.Waits, "; "))
 	}
 	return table
 }
@@ -91,7 +94,8 @@ func reassignApply(s *session.Session) *cobra.Command {
 			targets := moveTargets{}
 			for _, m := range plan {
 				targets[inspect.PartitionID{Topic: m.Topic, Partition: m.Partition}] = m.To
-				moves = append(moves, &controllerv1.Reassignment{Topic: m.Topic, PartitionId: m.Partition, Replicas: &metadatav1.BrokerIDs{Ids: m.To}})
+				moves = append(moves,
+					&controllerv1.Reassignment{Topic: m.Topic, PartitionId: m.Partition, Replicas: &metadatav1.BrokerIDs{Ids: m.To}})
 			}
 			if err := s.Mutate(cmd, dryRun, alterReassignments("reassign", moves)); err != nil || !wait || len(moves) == 0 {
 				return err
@@ -117,27 +121,30 @@ func readPlan(cmd *cobra.Command, path string) ([]plannedMove, error) {
 	decoder := json.NewDecoder(io.LimitReader(in, planBytesMax))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&plan); err != nil {
-		return nil, exit.Usage("create one with `skiff reassign plan -o json`", "%s is not a valid reassignment plan: %v", path, err)
+		return nil, exit.Usage("create one with `skiff reassign plan -o json`",
+			"%s is not a valid reassignment plan: %v", path, err)
 	}
 	for _, m := range plan {
 		if len(m.To) == 0 {
-			return nil, exit.Usage("list the target brokers of every partition in the field \"to\"", "%s-%d has no \"to\"", m.Topic, m.Partition)
+			return nil, exit.Usage("list the target brokers of every partition in the field \"to\"",
+				"%s-%d has no \"to\"", m.Topic, m.Partition)
 		}
 	}
 	return plan, nil
 }
 
 func alterReassignments(verb string, moves []*controllerv1.Reassignment) session.Mutation {
-	return session.Mutation{Verb: verb, Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-		resp, err := c.AlterReassignments(ctx, &controllerv1.AlterReassignmentsRequest{
-			Context: session.RequestContext("AlterPartitionReassignments"), ValidateOnly: dryRun, Partitions: moves,
-		})
-		out := session.Outcome{DryRun: resp.GetDryRun()}
-		for _, p := range resp.GetPartitions() {
-			out.Items = append(out.Items, session.Item(session.PartitionText(p.GetTopic(), p.GetPartitionId()), p.GetError()))
-		}
-		return out, err
-	}}
+	return session.Mutation{Verb: verb,
+		Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+			resp, err := c.AlterReassignments(ctx, &controllerv1.AlterReassignmentsRequest{
+				Context: session.RequestContext("AlterPartitionReassignments"), ValidateOnly: dryRun, Partitions: moves,
+			})
+			out := session.Outcome{DryRun: resp.GetDryRun()}
+			for _, p := range resp.GetPartitions() {
+				out.Items = append(out.Items, session.Item(session.PartitionText(p.GetTopic(), p.GetPartitionId()), p.GetError()))
+			}
+			return out, err
+		}}
 }
 
 func reassignCancel(s *session.Session) *cobra.Command {
@@ -186,25 +193,26 @@ balance.mode=suggest.`,
 // reassignment to its original replicas.
 func cancelReassignments(s *session.Session, cmd *cobra.Command, moves []*controllerv1.Reassignment) session.Mutation {
 	plain := alterReassignments("cancel", moves)
-	return session.Mutation{Verb: plain.Verb, Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-		out, err := plain.Send(ctx, c, dryRun)
-		isUnsafe := func(i session.ItemOutcome) bool {
-			return i.Code == controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICA_ASSIGNMENT
-		}
-		if err != nil || !slices.ContainsFunc(out.Items, isUnsafe) {
-			return out, err
-		}
-		img, err := s.Image(cmd)
-		if err != nil {
-			out.Notes = append(out.Notes, fmt.Sprintf("cannot look up the original replicas: %v", err))
-		}
-		for i, result := range out.Items {
-			if isUnsafe(result) {
-				out.Items[i].Fix = moveBackFix(img, moves[i])
+	return session.Mutation{Verb: plain.Verb,
+		Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+			out, err := plain.Send(ctx, c, dryRun)
+			isUnsafe := func(i session.ItemOutcome) bool {
+				return i.Code == controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICA_ASSIGNMENT
 			}
-		}
-		return out, nil
-	}}
+			if err != nil || !slices.ContainsFunc(out.Items, isUnsafe) {
+				return out, err
+			}
+			img, err := s.Image(cmd)
+			if err != nil {
+				out.Notes = append(out.Notes, fmt.Sprintf("cannot look up the original replicas: %v", err))
+			}
+			for i, result := range out.Items {
+				if isUnsafe(result) {
+					out.Items[i].Fix = moveBackFix(img, moves[i])
+				}
+			}
+			return out, nil
+		}}
 }
 
 // moveBackFix returns the command that reassigns a partition to its original replicas. img may be nil.

@@ -33,7 +33,8 @@ type plannedMove struct {
 func reassignPlan(s *session.Session) *cobra.Command {
 	var o planner.PlanOptions
 	cmd := &cobra.Command{
-		Use: "plan", Short: "Plan moves that balance replicas, bytes and leaders across brokers and racks", Args: session.NoArgs,
+		Use: "plan", Short: "Plan moves that balance replicas, bytes and leaders across brokers and racks",
+		Args: session.NoArgs,
 		Long: `Plan moves that balance the live brokers, and copy few bytes. The rules are, in this order: the
 replicas of a partition are in different racks; no disk is above 80 %; each topic is spread evenly;
 the bytes of the brokers differ by at most 10 %; the preferred leaders are even.
@@ -63,9 +64,11 @@ This command changes nothing. Save the plan with -o json, and pass it to "skiff 
 			return printProposal(s, cmd, proposal)
 		},
 	}
-	cmd.Flags().StringSliceVar(&o.Topics, "topic", nil, "plan only the topic with this `NAME` (repeatable; default: all topics)")
+	cmd.Flags().StringSliceVar(&o.Topics, "topic", nil,
+		"plan only the topic with this `NAME` (repeatable; default: all topics)")
 	cmd.Flags().IntVar(&o.Replicas, "replication-factor", 0, "add replicas until each partition has at least this many")
-	cmd.Flags().Int32SliceVar(&o.Exclude, "exclude-broker", nil, "move all replicas off the broker with this `ID` (repeatable)")
+	cmd.Flags().Int32SliceVar(&o.Exclude, "exclude-broker", nil,
+		"move all replicas off the broker with this `ID` (repeatable)")
 	return cmd
 }
 
@@ -100,21 +103,25 @@ func printProposal(s *session.Session, cmd *cobra.Command, proposal *planner.Pro
 	moves := output.Rows{Head: []string{"topic", "partition", "from", "to", "copied", "bytes", "reason"}, Spill: []string{"reason"}}
 	for _, m := range proposal.Moves {
 		plan = append(plan, plannedMove{
-			Topic: m.Topic, Partition: m.Partition, From: m.From, To: m.To, Copied: append([]int32{}, m.Added()...), Bytes: m.Bytes, Code: m.Code, Reason: m.Reason,
+			Topic: m.Topic, Partition: m.Partition, From: m.From, To: m.To, Copied: append([]int32{},
+				m.Added()...), Bytes: m.Bytes, Code: m.Code, Reason: m.Reason,
 		})
 		copied += len(m.Added())
-		moves.Add(m.Topic, m.Partition, session.IDs(m.From), session.IDs(m.To), session.IDs(m.Added()), human.Bytes(m.Bytes), m.Reason)
+		moves.Add(m.Topic, m.Partition, session.IDs(m.From), session.IDs(m.To),
+			session.IDs(m.Added()), human.Bytes(m.Bytes), m.Reason)
 	}
 	if err := output.Print(cmd.OutOrStdout(), s.Format, plan, moves); err != nil {
 		return err
 	}
 	w := cmd.ErrOrStderr()
-	fmt.Fprintf(w, "the plan changes %d partitions and copies %d replicas with %s\n", len(plan), copied, human.Bytes(proposal.Bytes()))
+	fmt.Fprintf(w, "the plan changes %d partitions and copies %d replicas with %s\n",
+		len(plan), copied, human.Bytes(proposal.Bytes()))
 	if proposal.Waiting > 0 {
 		fmt.Fprintf(w, "%d more moves have no room yet; plan again when the others are complete\n", proposal.Waiting)
 	}
 	if proposal.CountsOnly {
-		session.PrintWarnings(w, []string{"some brokers have reported no disk usage, so the plan counts replicas instead of bytes"})
+		session.PrintWarnings(w,
+			[]string{"some brokers have reported no disk usage, so the plan counts replicas instead of bytes"})
 	}
 	brokers := output.Rows{Head: []string{"broker", "replicas", "leaders", "bytes", "disk"}}
 	for _, b := range proposal.Brokers {
@@ -133,7 +140,8 @@ func printProposal(s *session.Session, cmd *cobra.Command, proposal *planner.Pro
 func checkPlanned(img *fsm.Image, o planner.PlanOptions) error {
 	for _, id := range o.Exclude {
 		if _, ok := img.Broker(id); !ok && img.NumReplicasOf(id) == 0 {
-			return exit.Failed("`skiff broker list` shows the registered brokers", "no broker %d is registered, and no partition has a replica there", id)
+			return exit.Failed("`skiff broker list` shows the registered brokers",
+				"no broker %d is registered, and no partition has a replica there", id)
 		}
 	}
 	return nil

@@ -19,7 +19,8 @@ import (
 
 const (
 	waitForMovesHelp = "wait until the moves are done, and show their progress; exit with 10 if --timeout (here unlimited by default) passes first"
-	// The pause between two reads of the metadata doubles from movesPollMin to movesPollMax, because small moves end at once.
+	// The pause between two reads of the metadata doubles from movesPollMin to movesPollMax, because small moves end at
+	// once.
 	movesPollMin, movesPollMax = 250 * time.Millisecond, 2 * time.Second
 	// movesRead is the time limit of one read.
 	movesRead = 30 * time.Second
@@ -31,7 +32,8 @@ type moveTargets map[inspect.PartitionID][]int32
 func targetsOf(moves []inspect.Move) moveTargets {
 	targets := moveTargets{}
 	for _, m := range moves {
-		targets[inspect.PartitionID{Topic: m.Topic, Partition: m.Partition}] = slices.DeleteFunc(slices.Clone(m.Replicas), func(id int32) bool { return slices.Contains(m.Removing, id) })
+		targets[inspect.PartitionID{Topic: m.Topic, Partition: m.Partition}] = slices.DeleteFunc(slices.Clone(m.Replicas),
+			func(id int32) bool { return slices.Contains(m.Removing, id) })
 	}
 	return targets
 }
@@ -76,7 +78,8 @@ func awaitMoves(s *session.Session, cmd *cobra.Command, targets moveTargets) err
 		progress.Update(w.task)
 		if !sleep.For(ctx, pause) {
 			return &exit.Error{
-				Code: exit.CodeUnhealthy, Cause: fmt.Sprintf("the moves are not done after %s, and continue in the background: %s", limit, w.task.Detail),
+				Code: exit.CodeUnhealthy, Cause: fmt.Sprintf("the moves are not done after %s, and continue in the background: %s",
+					limit, w.task.Detail),
 				Fix: "`skiff reassign list` shows what each one is waiting for",
 			}
 		}
@@ -148,5 +151,6 @@ func (targets moveTargets) check(img *fsm.Image) error {
 	}
 	first := slices.Min(missed)
 	return exit.Failed(fmt.Sprintf("`skiff history %s` shows the cause", first),
-		"%d of %d moves were cancelled or replaced, or their topic was deleted; the first is %s", len(missed), len(targets), first)
+		"%d of %d moves were cancelled or replaced, or their topic was deleted; the first is %s",
+		len(missed), len(targets), first)
 }

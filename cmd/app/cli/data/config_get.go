@@ -21,7 +21,8 @@ import (
 
 func configGet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "get topic NAME|group ID|broker ID|cluster [KEY...]", Short: "Show the effective configs of a topic, a group, a broker or the cluster",
+		Use:   "get topic NAME|group ID|broker ID|cluster [KEY...]",
+		Short: "Show the effective configs of a topic, a group, a broker or the cluster",
 		Args: func(_ *cobra.Command, args []string) error {
 			_, err := parseTarget(args)
 			return err
@@ -46,7 +47,8 @@ func configGet() *cobra.Command {
 				return err
 			}
 			if described.Err != nil {
-				return exit.Failed(advice.ForError(described.Err), "%s: %s", target, advice.KafkaMessage(described.Err, described.ErrMessage))
+				return exit.Failed(advice.ForError(described.Err), "%s: %s",
+					target, advice.KafkaMessage(described.Err, described.ErrMessage))
 			}
 			return printConfigs(s, cmd, target, inspect.ConfigValuesOf(described))
 		})
@@ -92,11 +94,13 @@ func configAsOf(s *session.Session, cmd *cobra.Command, target configTarget) err
 	if err != nil {
 		return err
 	}
-	if _, ok := img.TopicByName(target.name); !ok && target.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
+	_, ok := img.TopicByName(target.name)
+	if !ok && target.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
 		return session.MissingAsOf(img, target.name)
 	}
 	values := inspect.DynamicConfigs(img, target.resource())
-	fmt.Fprintln(cmd.ErrOrStderr(), "showing dynamic configs only; defaults and values from broker files are not in the history")
+	fmt.Fprintln(cmd.ErrOrStderr(),
+		"showing dynamic configs only; defaults and values from broker files are not in the history")
 	return printConfigs(s, cmd, target, values)
 }
 

@@ -47,8 +47,11 @@ func checkUnset(s *session.Session, cmd *cobra.Command, target configTarget, key
 func configChange(verb, what string) *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
-		Use:   verb + " topic NAME|group ID|broker ID|cluster " + what,
-		Short: map[string]string{"set": "Set configs of a topic, a group, a broker or the cluster", "unset": "Reset configs of a topic, a group, a broker or the cluster to their defaults"}[verb],
+		Use: verb + " topic NAME|group ID|broker ID|cluster " + what,
+		Short: map[string]string{
+			"set":   "Set configs of a topic, a group, a broker or the cluster",
+			"unset": "Reset configs of a topic, a group, a broker or the cluster to their defaults",
+		}[verb],
 		Args: func(cmd *cobra.Command, args []string) error {
 			target, err := parseTarget(args)
 			if err == nil && len(target.rest) == 0 {
@@ -88,7 +91,8 @@ func configChanges(verb string, words []string) ([]*controllerv1.ConfigChange, e
 	var changes []*controllerv1.ConfigChange
 	for _, word := range words {
 		if verb == "unset" {
-			changes = append(changes, &controllerv1.ConfigChange{Key: word, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE})
+			changes = append(changes,
+				&controllerv1.ConfigChange{Key: word, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE})
 			continue
 		}
 		key, value, found := strings.Cut(word, "=")
@@ -102,53 +106,56 @@ func configChanges(verb string, words []string) ([]*controllerv1.ConfigChange, e
 
 // alterConfigs changes the configs of one resource. It does a dry run first, to warn about irreversible effects.
 func alterConfigs(s *session.Session, target configTarget, changes []*controllerv1.ConfigChange) session.Mutation {
-	return session.Mutation{Verb: "change configs", Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-		req := &controllerv1.AlterConfigsRequest{
-			Context: session.RequestContext("AlterConfigs"), ValidateOnly: true,
-			Resources: []*controllerv1.AlterConfigsResource{{Type: int32(target.kind), Name: target.name, Changes: changes}},
-		}
-		resp, err := c.AlterConfigs(ctx, req)
-		if r := resp.GetDryRun(); slices.ContainsFunc(r.GetRecords(), inspect.ChangesCleanup) {
-			r.Irreversible = append(r.Irreversible, ListDeletions(ctx, s, r.GetRecords())...)
-		}
-		var out session.Outcome
-		if !dryRun && err == nil {
-			for _, text := range resp.GetDryRun().GetIrreversible() {
-				out.Notes = append(out.Notes, "warning: "+text)
+	return session.Mutation{Verb: "change configs",
+		Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+			req := &controllerv1.AlterConfigsRequest{
+				Context: session.RequestContext("AlterConfigs"), ValidateOnly: true,
+				Resources: []*controllerv1.AlterConfigsResource{{Type: int32(target.kind), Name: target.name, Changes: changes}},
 			}
-			req.ValidateOnly = false
-			resp, err = c.AlterConfigs(ctx, req)
-		}
-		for _, r := range resp.GetResources() {
-			out.Items = append(out.Items, target.item(r.GetError()))
-			if r.GetError() == nil {
-				out.Notes = append(out.Notes, target.warnings(changes)...)
+			resp, err := c.AlterConfigs(ctx, req)
+			if r := resp.GetDryRun(); slices.ContainsFunc(r.GetRecords(), inspect.ChangesCleanup) {
+				r.Irreversible = append(r.Irreversible, ListDeletions(ctx, s, r.GetRecords())...)
 			}
-		}
-		out.DryRun = resp.GetDryRun()
-		return out, err
-	}, SendViaBroker: func(ctx context.Context, b session.ViaBroker, validateOnly bool) (out session.Outcome, _ error) {
-		resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceType(target.kind), ResourceName: target.name}
-		for _, c := range changes {
-			op := kmsg.IncrementalAlterConfigOpSet
-			if c.GetOperation() == controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE {
-				op = kmsg.IncrementalAlterConfigOpDelete
+			var out session.Outcome
+			if !dryRun && err == nil {
+				for _, text := range resp.GetDryRun().GetIrreversible() {
+					out.Notes = append(out.Notes, "warning: "+text)
+				}
+				req.ValidateOnly = false
+				resp, err = c.AlterConfigs(ctx, req)
 			}
-			resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.GetKey(), Op: op, Value: c.Value})
-		}
-		req := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validateOnly, Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
-		resp, err := req.RequestWith(ctx, b.Client)
-		if err != nil {
+			for _, r := range resp.GetResources() {
+				out.Items = append(out.Items, target.item(r.GetError()))
+				if r.GetError() == nil {
+					out.Notes = append(out.Notes, target.warnings(changes)...)
+				}
+			}
+			out.DryRun = resp.GetDryRun()
 			return out, err
-		}
-		for _, r := range resp.Resources {
-			out.Items = append(out.Items, target.item(session.ItemError(r.ErrorCode, r.ErrorMessage)))
-		}
-		return out, nil
-	}}
+		}, SendViaBroker: func(ctx context.Context, b session.ViaBroker, validateOnly bool) (out session.Outcome, _ error) {
+			resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceType(target.kind), ResourceName: target.name}
+			for _, c := range changes {
+				op := kmsg.IncrementalAlterConfigOpSet
+				if c.GetOperation() == controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE {
+					op = kmsg.IncrementalAlterConfigOpDelete
+				}
+				resource.Configs = append(resource.Configs,
+					kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.GetKey(), Op: op, Value: c.Value})
+			}
+			req := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validateOnly, Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
+			resp, err := req.RequestWith(ctx, b.Client)
+			if err != nil {
+				return out, err
+			}
+			for _, r := range resp.Resources {
+				out.Items = append(out.Items, target.item(session.ItemError(r.ErrorCode, r.ErrorMessage)))
+			}
+			return out, nil
+		}}
 }
 
-// ListDeletions calls [inspect.Cluster.Deletions]. A failure must not stop the change, which may be needed to free a disk.
+// ListDeletions calls [inspect.Cluster.Deletions]. A failure must not stop the change, which may be needed to free a
+// disk.
 func ListDeletions(ctx context.Context, s *session.Session, change []*metadatav1.Record) []string {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout/2)
 	defer cancel()
@@ -175,7 +182,8 @@ func (t configTarget) item(err *controllerv1.Error) session.ItemOutcome {
 	case code == controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG:
 		changed.Fix = t.keysFix()
 	case code == controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST && t.resource() == fsm.BrokerResource(t.name):
-		changed.Fix = t.keysFix() + "; `skiff broker list` shows the broker ids; `skiff config set cluster KEY=VALUE` applies to all brokers"
+		changed.Fix = t.keysFix() +
+			"; `skiff broker list` shows the broker ids; `skiff config set cluster KEY=VALUE` applies to all brokers"
 	}
 	return changed
 }

@@ -60,7 +60,8 @@ func groupList(s *session.Session) *cobra.Command {
 				Wide: []string{"protocol type", "coordinator"},
 			}
 			for _, summary := range list {
-				table.Add(summary.Group, summary.Type, summary.State, offsetText(summary.Members), offsetText(summary.Lag), summary.ProtocolType, summary.Coordinator, strings.Join(summary.Topics, " "))
+				table.Add(summary.Group, summary.Type, summary.State, offsetText(summary.Members),
+					offsetText(summary.Lag), summary.ProtocolType, summary.Coordinator, strings.Join(summary.Topics, " "))
 				noteOmitted(&table, summary.Lag, summary.Omitted)
 			}
 			return output.Print(cmd.OutOrStdout(), s.Format, list, table)
@@ -84,7 +85,8 @@ type groupView struct {
 func groupDescribe(s *session.Session) *cobra.Command {
 	var v groupView
 	cmd := &cobra.Command{
-		Use: "describe GROUP...", Short: "Show a group's lag in records and in seconds, its offsets and its members", Args: session.AtLeastOneArg,
+		Use: "describe GROUP...", Short: "Show a group's lag in records and in seconds, its offsets and its members",
+		Args: session.AtLeastOneArg,
 		Long: `Show a group's lag, committed offsets and members. LAG is the end offset minus the committed offset, as in
 kafka-consumer-groups.sh. LAG TIME is the age of the oldest record that the group has not committed.
 
@@ -171,7 +173,8 @@ func (v groupView) summary(g lag.Group) output.Rows {
 	if v.watch && g.Trend == nil && g.Lag != nil {
 		lagText += fmt.Sprint("; the trend needs samples of ", lag.Patience)
 	}
-	table := output.Fields("group", g.Group, "state", fmt.Sprintf("%s, coordinator %d", state, g.Coordinator), "lag", lagText)
+	table := output.Fields("group", g.Group,
+		"state", fmt.Sprintf("%s, coordinator %d", state, g.Coordinator), "lag", lagText)
 	if v.watch {
 		table.Add("time", timestampText(g.Time.UnixMilli()))
 	}
@@ -246,8 +249,8 @@ func memberRows(g lag.Group) output.Rows {
 // watchIntervalMin limits the load on the brokers, and the samples that a trend keeps.
 const watchIntervalMin = 100 * time.Millisecond
 
-// watchGroups samples groups until a signal arrives. Only the first sample must succeed, so that a wrong name or address
-// ends the command and a failover does not.
+// watchGroups samples groups until a signal arrives. Only the first sample must succeed, so that a wrong name or
+// address ends the command and a failover does not.
 func watchGroups(s *session.Session, cmd *cobra.Command, names []string, v groupView) error {
 	ctx := cmd.Context()
 	if s.Dial == nil { // a test in a synctest bubble cannot receive signals
@@ -275,7 +278,8 @@ func watchGroups(s *session.Session, cmd *cobra.Command, names []string, v group
 		case err != nil && first:
 			return err
 		case err != nil:
-			r.Warnings = append(r.Warnings, fmt.Sprintf("the sample of %s failed, trying again: %v", timestampText(time.Now().UnixMilli()), err))
+			r.Warnings = append(r.Warnings,
+				fmt.Sprintf("the sample of %s failed, trying again: %v", timestampText(time.Now().UnixMilli()), err))
 		}
 		if s.Format.IsTable() {
 			err = screen.Draw(func(w io.Writer) error {
@@ -314,7 +318,8 @@ func groupDelete(s *session.Session) *cobra.Command {
 		Use: "delete GROUP...", Short: "Delete inactive groups and their committed offsets", Args: session.AtLeastOneArg,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if !yes && !dryRun {
-				if err := session.Confirm(cmd, fmt.Sprintf("delete %s with all committed offsets?", strings.Join(names, ", "))); err != nil {
+				err := session.Confirm(cmd, fmt.Sprintf("delete %s with all committed offsets?", strings.Join(names, ", ")))
+				if err != nil {
 					return err
 				}
 			}

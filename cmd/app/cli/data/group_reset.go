@@ -55,7 +55,8 @@ func pastTime(text string, now time.Time) (time.Time, error) {
 	if t, ok := human.ParseTime(text, now); ok {
 		return t, nil
 	}
-	return time.Time{}, exit.Usage("use a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)", "invalid time %q", text)
+	return time.Time{}, exit.Usage("use a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)",
+		"invalid time %q", text)
 }
 
 // movedOffset is one partition in the output of reset. Before is nil if the group had no committed offset.
@@ -87,7 +88,8 @@ exist, unless you pass --create.`,
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("to-offset") && to.offset < 0 {
-			return exit.Usage("pass an offset of 0 or more, or use --to-earliest", "--to-offset %d: the offset must not be negative", to.offset)
+			return exit.Usage("pass an offset of 0 or more, or use --to-earliest",
+				"--to-offset %d: the offset must not be negative", to.offset)
 		}
 		if err := to.check(); err != nil {
 			return err
@@ -120,7 +122,8 @@ exist, unless you pass --create.`,
 	flags.BoolVar(&to.earliest, "to-earliest", false, "reset to the oldest available record")
 	flags.BoolVar(&to.latest, "to-latest", false, "reset to the end of each partition")
 	flags.Int64Var(&to.offset, "to-offset", -1, "reset to `OFFSET`, limited to the range of each partition")
-	flags.StringVar(&to.time, "to-time", "", "reset to the first record at or after `TIME`: RFC 3339, or a duration (15m means 15 minutes ago)")
+	flags.StringVar(&to.time, "to-time", "",
+		"reset to the first record at or after `TIME`: RFC 3339, or a duration (15m means 15 minutes ago)")
 	return session.DryRunFlag(cmd, &dryRun)
 }
 
@@ -232,7 +235,8 @@ func (r reset) targets(ctx context.Context, admin *kadm.Client) (kadm.Offsets, e
 		if err != nil {
 			return nil, err
 		}
-		if chosen, err = admin.ListOffsetsAfterMilli(ctx, at.UnixMilli(), topics...); cmp.Or(err, r.listError(chosen)) != nil {
+		if chosen, err = admin.ListOffsetsAfterMilli(ctx, at.UnixMilli(),
+			topics...); cmp.Or(err, r.listError(chosen)) != nil {
 			return nil, cmp.Or(err, r.listError(chosen))
 		}
 	}

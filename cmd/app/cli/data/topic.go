@@ -28,7 +28,8 @@ import (
 func TopicCommand() *cobra.Command {
 	cmd := session.ParentCommand("topic", "Manage topics, and write and read their records")
 	s := session.New(cmd)
-	cmd.AddCommand(topicCreate(s), s.AsOfFlag(topicList(s)), s.AsOfFlag(topicDescribe(s)), topicAlter(s), topicDelete(s), topicUndelete(s))
+	cmd.AddCommand(topicCreate(s), s.AsOfFlag(topicList(s)),
+		s.AsOfFlag(topicDescribe(s)), topicAlter(s), topicDelete(s), topicUndelete(s))
 	cmd.AddCommand(topicProduce(s), topicConsume(s), topicTrim(s))
 	return cmd
 }
@@ -57,7 +58,8 @@ command leaves them out.`,
 				Wide: []string{"id", "on disk"},
 			}
 			for _, topic := range list {
-				table.Add(topic.Name, topic.ID, topic.Partitions, topic.Replicas, topic.UnderReplicated, topic.Leaderless, session.KnownSize(topic.SizeBytes), session.KnownSize(topic.DiskBytes))
+				table.Add(topic.Name, topic.ID, topic.Partitions, topic.Replicas, topic.UnderReplicated,
+					topic.Leaderless, session.KnownSize(topic.SizeBytes), session.KnownSize(topic.DiskBytes))
 			}
 			return output.Print(cmd.OutOrStdout(), s.Format, list, session.WithoutEmpty(table, "size"))
 		},
@@ -142,8 +144,10 @@ func partitionTable(list []inspect.Topic) output.Rows {
 			for i, log := range p.Logs {
 				lags[i] = cmp.Or(session.OrEmpty(log.Lag), "-")
 			}
-			table.Add(fmt.Sprintf("%s-%d", t.Name, p.Partition), p.Leader, p.LeaderEpoch, session.IDs(p.Replicas), session.IDs(p.ISR), session.IDs(p.Offline),
-				strings.Join(lags, ","), session.OrEmpty(p.StartOffset), session.OrEmpty(p.EndOffset), session.KnownSize(p.SizeBytes))
+			table.Add(fmt.Sprintf("%s-%d", t.Name, p.Partition), p.Leader, p.LeaderEpoch,
+				session.IDs(p.Replicas), session.IDs(p.ISR), session.IDs(p.Offline),
+				strings.Join(lags,
+					","), session.OrEmpty(p.StartOffset), session.OrEmpty(p.EndOffset), session.KnownSize(p.SizeBytes))
 		}
 		if len(t.Configs) > 0 {
 			table.Note("configs: " + configsText(t))
@@ -208,7 +212,8 @@ func topicCreate(s *session.Session) *cobra.Command {
 						failed.Add(a.Topic, a.Err, a.ErrMessage)
 						continue
 					}
-					created = append(created, createdTopic{Name: a.Topic, ID: topicID(a.ID), Partitions: a.NumPartitions, Replicas: a.ReplicationFactor})
+					created = append(created,
+						createdTopic{Name: a.Topic, ID: topicID(a.ID), Partitions: a.NumPartitions, Replicas: a.ReplicationFactor})
 					table.Add(a.Topic, topicID(a.ID), a.NumPartitions, a.ReplicationFactor)
 				}
 				if len(created) > 0 {
@@ -221,7 +226,8 @@ func topicCreate(s *session.Session) *cobra.Command {
 		},
 	}
 	cmd.Flags().Int32Var(&partitions, "partitions", -1, "number of partitions; -1 uses the cluster's default")
-	cmd.Flags().Int16Var(&replicas, "replication-factor", -1, "number of replicas per partition; -1 uses the cluster's default")
+	cmd.Flags().Int16Var(&replicas, "replication-factor", -1,
+		"number of replicas per partition; -1 uses the cluster's default")
 	cmd.Flags().StringArrayVar(&settings, "config", nil, "set a topic config, as `KEY=VALUE` (repeatable)")
 	return session.DryRunFlag(cmd, &dryRun)
 }
@@ -244,23 +250,24 @@ func parseSettings(settings []string) (map[string]*string, error) {
 
 // dryRunCreate sends the dry run directly to the controller, because the Kafka protocol cannot return its details.
 func dryRunCreate(s *session.Session, cmd *cobra.Command, names []string, partitions int32, replicas int16, configs map[string]*string) error {
-	return s.Mutate(cmd, true, session.Mutation{Verb: "create topics", Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-		req := &controllerv1.CreateTopicsRequest{Context: session.RequestContext("CreateTopics"), ValidateOnly: dryRun}
-		for _, name := range names {
-			topic := &controllerv1.CreatableTopic{Name: name, NumPartitions: partitions, ReplicationFactor: int32(replicas)}
-			for _, key := range slices.Sorted(maps.Keys(configs)) {
-				topic.Configs = append(topic.Configs, &controllerv1.TopicConfig{Key: key, Value: configs[key]})
+	return s.Mutate(cmd, true, session.Mutation{Verb: "create topics",
+		Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+			req := &controllerv1.CreateTopicsRequest{Context: session.RequestContext("CreateTopics"), ValidateOnly: dryRun}
+			for _, name := range names {
+				topic := &controllerv1.CreatableTopic{Name: name, NumPartitions: partitions, ReplicationFactor: int32(replicas)}
+				for _, key := range slices.Sorted(maps.Keys(configs)) {
+					topic.Configs = append(topic.Configs, &controllerv1.TopicConfig{Key: key, Value: configs[key]})
+				}
+				req.Topics = append(req.Topics, topic)
 			}
-			req.Topics = append(req.Topics, topic)
-		}
-		resp, err := c.CreateTopics(ctx, req)
-		var out session.Outcome
-		for _, t := range resp.GetTopics() {
-			out.Items = append(out.Items, session.Item("topic "+t.GetName(), t.GetError()))
-		}
-		out.DryRun = resp.GetDryRun()
-		return out, err
-	}})
+			resp, err := c.CreateTopics(ctx, req)
+			var out session.Outcome
+			for _, t := range resp.GetTopics() {
+				out.Items = append(out.Items, session.Item("topic "+t.GetName(), t.GetError()))
+			}
+			out.DryRun = resp.GetDryRun()
+			return out, err
+		}})
 }
 
 func topicDelete(s *session.Session) *cobra.Command {
@@ -305,17 +312,18 @@ func topicDelete(s *session.Session) *cobra.Command {
 
 // dryRunDelete sends the dry run directly to the controller, because Kafka's DeleteTopics has no validate-only mode.
 func dryRunDelete(s *session.Session, cmd *cobra.Command, names []string) error {
-	return s.Mutate(cmd, true, session.Mutation{Verb: "delete topics", Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-		req := &controllerv1.DeleteTopicsRequest{Context: session.RequestContext("DeleteTopics"), ValidateOnly: dryRun}
-		for _, name := range names {
-			req.Topics = append(req.Topics, &controllerv1.DeletableTopic{Name: name})
-		}
-		resp, err := c.DeleteTopics(ctx, req)
-		var out session.Outcome
-		for _, t := range resp.GetTopics() {
-			out.Items = append(out.Items, session.Item(fmt.Sprintf("topic %s", t.GetName()), t.GetError()))
-		}
-		out.DryRun = resp.GetDryRun()
-		return out, err
-	}})
+	return s.Mutate(cmd, true, session.Mutation{Verb: "delete topics",
+		Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+			req := &controllerv1.DeleteTopicsRequest{Context: session.RequestContext("DeleteTopics"), ValidateOnly: dryRun}
+			for _, name := range names {
+				req.Topics = append(req.Topics, &controllerv1.DeletableTopic{Name: name})
+			}
+			resp, err := c.DeleteTopics(ctx, req)
+			var out session.Outcome
+			for _, t := range resp.GetTopics() {
+				out.Items = append(out.Items, session.Item(fmt.Sprintf("topic %s", t.GetName()), t.GetError()))
+			}
+			out.DryRun = resp.GetDryRun()
+			return out, err
+		}})
 }

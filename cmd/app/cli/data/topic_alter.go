@@ -61,32 +61,34 @@ func topicAlter(s *session.Session) *cobra.Command {
 }
 
 func addPartitions(topic string, count int32) session.Mutation {
-	return session.Mutation{Verb: "add partitions", Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-		resp, err := c.CreatePartitions(ctx, &controllerv1.CreatePartitionsRequest{
-			Context: session.RequestContext("CreatePartitions"), ValidateOnly: dryRun, Topics: []*controllerv1.GrowingTopic{{Name: topic, Count: count}},
-		})
-		var out session.Outcome
-		for _, t := range resp.GetTopics() {
-			out.Items = append(out.Items, session.Item("topic "+t.GetName(), t.GetError()))
-			if back := t.GetReturned(); len(back) > 0 {
-				out.Notes = append(out.Notes, fmt.Sprintf("partitions %v of topic %s existed before; their records are recovered from the brokers", back, t.GetName()))
+	return session.Mutation{Verb: "add partitions",
+		Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+			resp, err := c.CreatePartitions(ctx, &controllerv1.CreatePartitionsRequest{
+				Context: session.RequestContext("CreatePartitions"), ValidateOnly: dryRun,
+				Topics: []*controllerv1.GrowingTopic{{Name: topic, Count: count}},
+			})
+			var out session.Outcome
+			for _, t := range resp.GetTopics() {
+				out.Items = append(out.Items, session.Item("topic "+t.GetName(), t.GetError()))
+				if back := t.GetReturned(); len(back) > 0 {
+					out.Notes = append(out.Notes, fmt.Sprintf("partitions %v of topic %s existed before; their records are recovered from the brokers", back, t.GetName()))
+				}
 			}
-		}
-		out.DryRun = resp.GetDryRun()
-		if client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION {
-			err = advice.WithFix(advice.QuorumError("add partitions", err), "add the partitions in several smaller steps")
-		}
-		return out, err
-	}, SendViaBroker: func(ctx context.Context, b session.ViaBroker, validateOnly bool) (out session.Outcome, _ error) {
-		req := kmsg.NewPtrCreatePartitionsRequest()
-		req.ValidateOnly, req.Topics = validateOnly, []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: count}}
-		resp, err := req.RequestWith(ctx, b.Client)
-		if err != nil {
+			out.DryRun = resp.GetDryRun()
+			if client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION {
+				err = advice.WithFix(advice.QuorumError("add partitions", err), "add the partitions in several smaller steps")
+			}
 			return out, err
-		}
-		for _, t := range resp.Topics {
-			out.Items = append(out.Items, session.Item("topic "+t.Topic, session.ItemError(t.ErrorCode, t.ErrorMessage)))
-		}
-		return out, nil
-	}}
+		}, SendViaBroker: func(ctx context.Context, b session.ViaBroker, validateOnly bool) (out session.Outcome, _ error) {
+			req := kmsg.NewPtrCreatePartitionsRequest()
+			req.ValidateOnly, req.Topics = validateOnly, []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: count}}
+			resp, err := req.RequestWith(ctx, b.Client)
+			if err != nil {
+				return out, err
+			}
+			for _, t := range resp.Topics {
+				out.Items = append(out.Items, session.Item("topic "+t.Topic, session.ItemError(t.ErrorCode, t.ErrorMessage)))
+			}
+			return out, nil
+		}}
 }

@@ -90,7 +90,8 @@ func topicConsume(s *session.Session) *cobra.Command {
 	flags.BoolVarP(&c.options.Follow, "follow", "F", false, "wait for new records instead of stopping at the end")
 	flags.Int32SliceVarP(&c.options.Partitions, "partition", "p", nil, "read only the partitions `N,...`")
 	flags.StringVarP(&c.key, "key", "k", "", "print only the records with this `KEY`")
-	flags.StringVar(&c.isolation, "isolation", "read_committed", "`LEVEL` read_committed hides aborted and open transactions, and read_uncommitted shows them")
+	flags.StringVar(&c.isolation, "isolation", "read_committed",
+		"`LEVEL` read_committed hides aborted and open transactions, and read_uncommitted shows them")
 	flags.StringVarP(&c.options.Group, "group", "g", "", "join the consumer group `GROUP` and commit offsets")
 	flags.StringVarP(&c.format, "format", "f", pipe.Lines, "`FORMAT` of the output: lines, raw, json or a format string")
 	RegistryFlag(cmd, &c.registry)
@@ -109,11 +110,14 @@ func (c *consumeFlags) checkCombination(cmd *cobra.Command, format output.Format
 	case given("group") && c.options.Group == "":
 		return exit.Usage("name a group, or omit the flag", "--group is empty")
 	case given("group") && given("partition"):
-		return exit.Usage("omit one of them", "--group cannot be combined with --partition, because the group assigns the partitions")
+		return exit.Usage("omit one of them",
+			"--group cannot be combined with --partition, because the group assigns the partitions")
 	case given("group") && given("key"):
-		return exit.Usage("omit one of them", "--group cannot be combined with --key, because it would commit records that were not printed")
+		return exit.Usage("omit one of them",
+			"--group cannot be combined with --key, because it would commit records that were not printed")
 	case format == output.YAML, format == output.JSON && given("format") && c.format != pipe.JSON:
-		return exit.Usage("use either -o json or --format", "cannot print records with -o %s and --format %s", format, c.format)
+		return exit.Usage("use either -o json or --format", "cannot print records with -o %s and --format %s",
+			format, c.format)
 	case format == output.JSON:
 		c.format = pipe.JSON
 	}
@@ -137,7 +141,8 @@ func (c *consumeFlags) parse(cmd *cobra.Command, now time.Time) (err error) {
 	if err := cmp.Or(fromErr, untilErr); err != nil {
 		return err
 	}
-	if from.Kind == until.Kind && from.Value != until.Value && (from.Value > until.Value) != (from.Kind == records.BeforeEnd) {
+	if from.Kind == until.Kind && from.Value != until.Value &&
+		(from.Value > until.Value) != (from.Kind == records.BeforeEnd) {
 		return exit.Usage("swap the two", "--until %s is before --from %s", c.until, c.from)
 	}
 	c.options.From, c.options.Until = from, until

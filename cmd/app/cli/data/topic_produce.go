@@ -61,13 +61,17 @@ func topicProduce(s *session.Session) *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&p.input.Format, "format", "f", pipe.Lines, "`FORMAT` of the input: lines, raw, json or a format string")
+	flags.StringVarP(&p.input.Format, "format", "f", pipe.Lines,
+		"`FORMAT` of the input: lines, raw, json or a format string")
 	flags.StringVarP(&p.key, "key", "k", "", "give each record this `KEY`")
-	flags.StringVarP(&p.input.KeySeparator, "key-separator", "K", "", "split each line into key and value at the first `TEXT`; \\t is a tab")
+	flags.StringVarP(&p.input.KeySeparator, "key-separator", "K", "",
+		"split each line into key and value at the first `TEXT`; \\t is a tab")
 	flags.StringArrayVarP(&p.headers, "header", "H", nil, "add the header `KEY=VALUE` to each record; repeatable")
 	flags.Int32VarP(&p.options.Partition, "partition", "p", 0, "write to partition `N` instead of choosing one by the key")
-	flags.BoolVar(&p.keepPartition, "keep-partition", false, "write each record to the partition that the JSON input names")
-	flags.BoolVarP(&p.input.Tombstones, "tombstones", "Z", false, "write empty values as null, which deletes the key in a compacted topic")
+	flags.BoolVar(&p.keepPartition, "keep-partition", false,
+		"write each record to the partition that the JSON input names")
+	flags.BoolVarP(&p.input.Tombstones, "tombstones", "Z", false,
+		"write empty values as null, which deletes the key in a compacted topic")
 	flags.StringVarP(&p.compression, "compression", "z", "none", "compress with `CODEC`: none, gzip, snappy, lz4 or zstd")
 	patienceFlag(cmd, &p.options.Patience)
 	return cmd
@@ -88,7 +92,8 @@ func (p *produceFlags) check(cmd *cobra.Command) error {
 	case fixed && fromInput:
 		return exit.Usage(help, "--partition cannot be combined with partitions from the input")
 	case p.options.Partition < 0:
-		return exit.Usage("omit --partition to choose the partition by the key", "--partition %d: the partition must not be negative", p.options.Partition)
+		return exit.Usage("omit --partition to choose the partition by the key",
+			"--partition %d: the partition must not be negative", p.options.Partition)
 	case fromInput:
 		p.options.Partition = pipe.FromInput
 	case !fixed:

@@ -59,7 +59,8 @@ may describe.`,
 				offsets += span.To - span.From
 			}
 			if offsets > 0 && !t.yes && !t.dryRun {
-				if err := session.Confirm(cmd, fmt.Sprintf("delete the records at %d offsets of %s?", offsets, t.topic)); err != nil {
+				err := session.Confirm(cmd, fmt.Sprintf("delete the records at %d offsets of %s?", offsets, t.topic))
+				if err != nil {
 					return err
 				}
 			}
@@ -68,9 +69,11 @@ may describe.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&t.before, "before", "", "delete the records before `POSITION`: an offset, a time, a duration, -N or end")
+	cmd.Flags().StringVar(&t.before, "before", "",
+		"delete the records before `POSITION`: an offset, a time, a duration, -N or end")
 	cmd.Flags().Int32SliceVarP(&t.partitions, "partition", "p", nil, "trim only the partitions `N,...`")
-	cmd.Flags().BoolVar(&t.yes, "yes", false, "skip the confirmation prompt (there is no prompt if stdin is not a terminal)")
+	cmd.Flags().BoolVar(&t.yes, "yes", false,
+		"skip the confirmation prompt (there is no prompt if stdin is not a terminal)")
 	return session.DryRunFlag(cmd, &t.dryRun)
 }
 
@@ -85,7 +88,8 @@ func planTrim(s *session.Session, cmd *cobra.Command, t *trim) (spans []records.
 		return nil, err
 	}
 	if at.Kind == records.AtTime && at.Value > now.UnixMilli() {
-		return nil, exit.Usage("pass --before end to delete all records", "--before %s is in the future: the current time is %s", t.before, human.Time(now))
+		return nil, exit.Usage("pass --before end to delete all records",
+			"--before %s is in the future: the current time is %s", t.before, human.Time(now))
 	}
 	err = s.WithAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 		topic, err := records.Open(ctx, admin, t.topic)
@@ -94,7 +98,8 @@ func planTrim(s *session.Session, cmd *cobra.Command, t *trim) (spans []records.
 		}
 		t.id = topic.ID
 		if at.Kind == records.AtOffset && len(t.partitions) == 0 && topic.Partitions() > 1 {
-			return exit.Usage("pass --partition, or a time", "topic %s has %d partitions, and each has its own offsets", t.topic, topic.Partitions())
+			return exit.Usage("pass --partition, or a time", "topic %s has %d partitions, and each has its own offsets",
+				t.topic, topic.Partitions())
 		}
 		if spans, err = topic.PlanTrim(ctx, t.partitions, at); err != nil || len(spans) == 0 {
 			return err
@@ -145,7 +150,8 @@ func trimPartitions(ctx context.Context, s *session.Session, cmd *cobra.Command,
 func (t trim) checkSameTopic(ctx context.Context, admin *inspect.Admin) error {
 	topic, err := records.Open(ctx, admin, t.topic)
 	if err == nil && topic.ID != t.id {
-		return exit.Failed("nothing was changed; run the command again", "topic %s was deleted and created again meanwhile", t.topic)
+		return exit.Failed("nothing was changed; run the command again",
+			"topic %s was deleted and created again meanwhile", t.topic)
 	}
 	return err
 }

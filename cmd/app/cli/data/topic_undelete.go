@@ -113,12 +113,14 @@ func (u *undeleting) printList(ctx context.Context, cmd *cobra.Command, c *clien
 		list = append(list, s)
 		table.Add(s.Name, s.ID, s.Partitions, s.Held, s.Replicas, s.Bytes, s.Since)
 		if s.Known > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "topic %s has only %d of its %d partitions; recover the others with `skiff topic alter %s --partitions %d`\n",
+			fmt.Fprintf(cmd.ErrOrStderr(),
+				"topic %s has only %d of its %d partitions; recover the others with `skiff topic alter %s --partitions %d`\n",
 				s.Name, s.Known, s.Partitions, s.Name, s.Partitions)
 		}
 	}
 	if missing := resp.GetMissingBrokers(); len(missing) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: brokers %v have not reported their replicas, so the list may be incomplete\n", missing)
+		fmt.Fprintf(cmd.ErrOrStderr(),
+			"warning: brokers %v have not reported their replicas, so the list may be incomplete\n", missing)
 	}
 	session.PrintWarnings(cmd.ErrOrStderr(), OmittedStrays(resp))
 	return output.Print(cmd.OutOrStdout(), u.session.Format, list, table)

@@ -15,7 +15,9 @@ func TestUndeleteSaysWhatIsMissing(t *testing.T) {
 	}
 	resp.ThinPartitions = []int32{0, 2}
 	text := strings.Join(undeleteWarnings(resp), "\n")
-	for _, want := range []string{"had 3 replicas", "2 of its 3 partitions", "skiff reassign plan --topic orders --replication-factor 3"} {
+	for _, want := range []string{
+		"had 3 replicas", "2 of its 3 partitions", "skiff reassign plan --topic orders --replication-factor 3",
+	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in %q", want, text)
 		}

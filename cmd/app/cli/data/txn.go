@@ -50,7 +50,8 @@ func txnList(s *session.Session) *cobra.Command {
 
 func txnDescribe(s *session.Session) *cobra.Command {
 	return &cobra.Command{
-		Use: "describe ID...", Short: "Show the producer, state and partitions of transactional ids", Args: session.AtLeastOneArg,
+		Use: "describe ID...", Short: "Show the producer, state and partitions of transactional ids",
+		Args:    session.AtLeastOneArg,
 		Example: "  skiff txn describe billing-1",
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			ctx, cancel := s.WithTimeout(cmd)
@@ -134,11 +135,13 @@ func txnResolve(s *session.Session, commit bool) *cobra.Command {
 	}
 	how, yes := txn.Resolution{Commit: commit}, false
 	cmd := &cobra.Command{
-		Use: verb + " TOPIC-PARTITION --start-offset OFFSET", Short: title + " a hanging transaction in one partition", Args: session.OneArg,
+		Use:   verb + " TOPIC-PARTITION --start-offset OFFSET",
+		Short: title + " a hanging transaction in one partition", Args: session.OneArg,
 		Long: title + " a hanging transaction in one partition. " + effect + ` This cannot be undone.
 Stop its producer first, and choose the outcome that the transaction has in its other partitions.
 
-The command refuses a transaction that a coordinator still has. It needs the rights of ` + "`skiff txn hanging`" + `, and Alter
+The command refuses a transaction that a coordinator still has. It needs the rights of ` +
+			"`skiff txn hanging`" + `, and Alter
 on the cluster.`,
 		Example: "  skiff txn " + verb + " orders-0 --start-offset 1200 --dry-run",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -146,17 +149,20 @@ on the cluster.`,
 				return err
 			}
 			if !cmd.Flags().Changed("start-offset") || how.StartOffset < 0 {
-				return exit.Usage("`skiff txn hanging` shows the start offset", "%s needs a --start-offset of 0 or more", cmd.CommandPath())
+				return exit.Usage("`skiff txn hanging` shows the start offset",
+					"%s needs a --start-offset of 0 or more", cmd.CommandPath())
 			}
 			if !yes && !how.DryRun {
-				if err := session.Confirm(cmd, fmt.Sprintf("%s the transaction at offset %d of %s?", verb, how.StartOffset, args[0])); err != nil {
+				err := session.Confirm(cmd, fmt.Sprintf("%s the transaction at offset %d of %s?", verb, how.StartOffset, args[0]))
+				if err != nil {
 					return err
 				}
 			}
 			return resolveTransaction(s, cmd, how, done)
 		},
 	}
-	cmd.Flags().Int64Var(&how.StartOffset, "start-offset", 0, "`OFFSET` of the transaction's first record in the partition (required)")
+	cmd.Flags().Int64Var(&how.StartOffset, "start-offset", 0,
+		"`OFFSET` of the transaction's first record in the partition (required)")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt (there is no prompt if stdin is not a terminal)")
 	return session.DryRunFlag(cmd, &how.DryRun)
 }

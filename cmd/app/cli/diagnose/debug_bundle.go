@@ -58,7 +58,8 @@ func DebugCommand() *cobra.Command {
 func debugBundle(s *session.Session) *cobra.Command {
 	b := &bundling{session: s}
 	cmd := &cobra.Command{
-		Use: "bundle [FILE|-]", Short: "Save status, metrics, configuration and history of all nodes in one file, without secrets", Long: bundleHelp,
+		Use:   "bundle [FILE|-]",
+		Short: "Save status, metrics, configuration and history of all nodes in one file, without secrets", Long: bundleHelp,
 		Example: "  skiff debug bundle\n  skiff debug bundle outage.tar.gz --admin c1:9644,b1:9645 --admin-token-file admin.token",
 		Args:    session.OptionalArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -73,7 +74,8 @@ func debugBundle(s *session.Session) *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&b.admins, "admin", nil, "admin addresses of the nodes, as `host:port,...`; write http://host:port to send the token without TLS")
+	flags.StringSliceVar(&b.admins, "admin", nil,
+		"admin addresses of the nodes, as `host:port,...`; write http://host:port to send the token without TLS")
 	flags.StringVar(&b.tokenFile, "admin-token-file", "", "`FILE` with the admin.token of the nodes")
 	flags.BoolVar(&b.overwrite, "overwrite", false, "replace FILE if it exists")
 	return cmd
@@ -90,7 +92,8 @@ func (b *bundling) run(cmd *cobra.Command, path string) error {
 	}
 	if len(manifest.Files) == 0 {
 		i := slices.IndexFunc(manifest.Missing, func(m bundle.Missing) bool { return m.Name == "brokers.json" })
-		return exit.Failed("check the addresses and --command-config; no file was written", "nothing could be collected: %s", manifest.Missing[max(i, 0)].Reason)
+		return exit.Failed("check the addresses and --command-config; no file was written",
+			"nothing could be collected: %s", manifest.Missing[max(i, 0)].Reason)
 	}
 	if err := save(data); err != nil {
 		return exit.Failed("choose another file name", "cannot write the bundle: %v", err)

@@ -46,8 +46,10 @@ Exits with 10 if the topic, partition, broker or group is unhealthy.`,
 	s := session.New(cmd)
 	s.AsOfFlag(cmd)
 	var q doctor.Question
-	cmd.Flags().Int32Var(&q.NewPartitions, "partitions", -1, "if the topic does not exist, check creating it with this many partitions; -1 uses the cluster's default")
-	cmd.Flags().Int16Var(&q.NewReplicas, "replication-factor", -1, "if the topic does not exist, check creating it with this many replicas; -1 uses the cluster's default")
+	cmd.Flags().Int32Var(&q.NewPartitions, "partitions", -1,
+		"if the topic does not exist, check creating it with this many partitions; -1 uses the cluster's default")
+	cmd.Flags().Int16Var(&q.NewReplicas, "replication-factor", -1,
+		"if the topic does not exist, check creating it with this many replicas; -1 uses the cluster's default")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if namesGroup(args) {
 			return explainGroup(s, cmd, args[1])

@@ -69,7 +69,8 @@ func historyRequest(args []string, since, until session.Moment) (*quorumv1.Histo
 	}
 	switch {
 	case len(args) > 2:
-		return nil, exit.Usage("specify one topic, partition or broker", "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
+		return nil, exit.Usage("specify one topic, partition or broker",
+			"want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
 	case len(args) == 2 && args[0] == "broker":
 		id, err := session.ParseBroker(args[1])
 		if err != nil {
@@ -77,7 +78,8 @@ func historyRequest(args []string, since, until session.Moment) (*quorumv1.Histo
 		}
 		req.BrokerId = &id
 	case len(args) == 2:
-		return nil, exit.Usage("for a topic or a partition, pass only its name: "+args[1], "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
+		return nil, exit.Usage("for a topic or a partition, pass only its name: "+args[1],
+			"want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
 	case len(args) == 1:
 		topic, partition, err := session.ParseSubject(args[0])
 		if err != nil {

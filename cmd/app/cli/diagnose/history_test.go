@@ -18,7 +18,8 @@ func TestPartitionsOfATopicAreOneLine(t *testing.T) {
 	for _, topic := range []string{"many", "few"} {
 		for p := range map[string]int{"many": 50, "few": 2}[topic] {
 			subject := fmt.Sprintf("%s-%d", topic, p)
-			e.Changes = append(e.Changes, &quorumv1.HistoryChange{Kind: "partition", Subject: subject, Text: subject + ": leader 1 -> 2"})
+			e.Changes = append(e.Changes,
+				&quorumv1.HistoryChange{Kind: "partition", Subject: subject, Text: subject + ": leader 1 -> 2"})
 		}
 	}
 	lines, table := inspect.ChangesOf(e), historyTable([]*quorumv1.HistoryEvent{e}, "")
@@ -26,7 +27,10 @@ func TestPartitionsOfATopicAreOneLine(t *testing.T) {
 	for _, line := range table.Lines {
 		got = append(got, line[3])
 	}
-	want := []string{"broker 1 was fenced", "50 partitions of many, the first: many-0: leader 1 -> 2", "few-0: leader 1 -> 2", "few-1: leader 1 -> 2"}
+	want := []string{
+		"broker 1 was fenced", "50 partitions of many, the first: many-0: leader 1 -> 2",
+		"few-0: leader 1 -> 2", "few-1: leader 1 -> 2",
+	}
 	if len(lines) != 53 || !slices.Equal(got, want) {
 		t.Errorf("%d lines, table %q\nwant %q", len(lines), got, want)
 	}

@@ -55,7 +55,8 @@ work. With only --bootstrap-server, commands ask the brokers for the quorum's ad
 				return err
 			}
 			if err := p.Check(name); err != nil {
-				return exit.Usage("write `skiff profile create NAME --controllers HOST:PORT`, or pass --bootstrap-server", "%v", err)
+				return exit.Usage("write `skiff profile create NAME --controllers HOST:PORT`, or pass --bootstrap-server",
+					"%v", err)
 			}
 			err = profile.Update(cmd.Context(), profile.Path(), func(f *profile.File) error {
 				if _, exists := f.Profiles[name]; exists && !overwrite {
@@ -78,8 +79,10 @@ work. With only --bootstrap-server, commands ask the brokers for the quorum's ad
 	}
 	flags := cmd.Flags()
 	flags.StringSliceVar(&p.Controllers, "controllers", nil, "store these addresses of quorum nodes, as `host:port,...`")
-	flags.StringSliceVar(&p.BootstrapServers, "bootstrap-server", nil, "store these addresses of brokers, as `host:port,...`")
-	flags.StringVar(&p.CommandConfig, "command-config", "", "store the path of this `FILE` with Kafka's client keys for TLS and SASL")
+	flags.StringSliceVar(&p.BootstrapServers, "bootstrap-server", nil,
+		"store these addresses of brokers, as `host:port,...`")
+	flags.StringVar(&p.CommandConfig, "command-config", "",
+		"store the path of this `FILE` with Kafka's client keys for TLS and SASL")
 	flags.BoolVar(&use, "use", false, "also make it the current profile")
 	flags.BoolVar(&overwrite, "overwrite", false, "replace the profile if it exists")
 	return cmd
@@ -99,7 +102,8 @@ func checkedClientFile(path string) (string, error) {
 func profileUse() *cobra.Command {
 	none := false
 	cmd := &cobra.Command{
-		Use: "use NAME|--none", Short: "Select the profile that commands use by default", ValidArgsFunction: session.CompleteProfile,
+		Use: "use NAME|--none", Short: "Select the profile that commands use by default",
+		ValidArgsFunction: session.CompleteProfile,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if none {
 				return session.NoArgs(cmd, args)
@@ -183,8 +187,9 @@ func profileList() *cobra.Command {
 func profileShow() *cobra.Command {
 	format := output.Table
 	cmd := &cobra.Command{
-		Use: "show [NAME]", Short: "Show a profile; without a name, the one in SKIFF_PROFILE or the current one", ValidArgsFunction: session.CompleteProfile,
-		Args: session.OptionalArg,
+		Use: "show [NAME]", Short: "Show a profile; without a name, the one in SKIFF_PROFILE or the current one",
+		ValidArgsFunction: session.CompleteProfile,
+		Args:              session.OptionalArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f, err := profile.Read(profile.Path())
 			if err != nil {
@@ -198,8 +203,10 @@ func profileShow() *cobra.Command {
 				return err
 			}
 			p := listedProfileOf(f, name)
-			return output.Print(cmd.OutOrStdout(), format, p, output.Fields("profile", name, "current", p.Current, "controllers", strings.Join(p.Controllers, " "),
-				"bootstrap servers", strings.Join(p.BootstrapServers, " "), "client file", p.CommandConfig, "stored in", profile.Path()))
+			return output.Print(cmd.OutOrStdout(), format,
+				p, output.Fields("profile", name, "current", p.Current, "controllers", strings.Join(p.Controllers, " "),
+					"bootstrap servers", strings.Join(p.BootstrapServers,
+						" "), "client file", p.CommandConfig, "stored in", profile.Path()))
 		},
 	}
 	cmd.Flags().VarP(&format, "output", "o", "output format")
@@ -208,7 +215,8 @@ func profileShow() *cobra.Command {
 
 func profileDelete() *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAME", Short: "Delete a profile, but not its client file", Args: session.OneArg, ValidArgsFunction: session.CompleteProfile,
+		Use: "delete NAME", Short: "Delete a profile, but not its client file",
+		Args: session.OneArg, ValidArgsFunction: session.CompleteProfile,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			note := "profile " + args[0] + " is deleted"
 			err := profile.Update(cmd.Context(), profile.Path(), func(f *profile.File) error {

@@ -46,7 +46,8 @@ func readDirectory(dir string) (*diskMetadata, error) {
 		}
 		return &diskMetadata{source: "metadata log of the broker in " + dir, image: img, committed: img, trouble: trouble}, nil
 	}
-	return nil, exit.Failed("pass the data directory of a quorum node or a broker", "%s contains neither a Raft store nor a metadata log", dir)
+	return nil, exit.Failed("pass the data directory of a quorum node or a broker",
+		"%s contains neither a Raft store nor a metadata log", dir)
 }
 
 // FixForMetadata returns the next step after an error from reading a data directory.
@@ -66,10 +67,12 @@ func readQuorumDirectory(dir string) (*diskMetadata, error) {
 			Fix: "save from the live node (skiff snapshot save FILE --from HOST:PORT), or stop it first",
 		}
 	case err != nil:
-		return nil, &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("%s: %v", dir, err), Fix: FixForMetadata(err, "try the data directory of another node"), Err: err}
+		return nil, &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("%s: %v",
+			dir, err), Fix: FixForMetadata(err, "try the data directory of another node"), Err: err}
 	}
 	return &diskMetadata{
-		source: fmt.Sprintf("disk of the quorum node in %s, snapshot at index %d, log up to index %d of term %d", dir, d.SnapshotIndex, d.LastIndex, d.LastTerm),
-		image:  d.Image, committed: d.Committed, unknown: d.Unknown, trouble: d.Trouble, raft: d,
+		source: fmt.Sprintf("disk of the quorum node in %s, snapshot at index %d, log up to index %d of term %d",
+			dir, d.SnapshotIndex, d.LastIndex, d.LastTerm),
+		image: d.Image, committed: d.Committed, unknown: d.Unknown, trouble: d.Trouble, raft: d,
 	}, nil
 }

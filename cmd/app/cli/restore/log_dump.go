@@ -119,7 +119,8 @@ func (d *dump) path(path string, notes io.Writer) error {
 	isReplica, isTail := err == nil || unnamed == nil, strings.HasSuffix(path, ".tail")
 	switch {
 	case d.topic != nil && (isReplica || isTail):
-		return exit.Usage("remove --topic", "--topic applies only to a metadata log, but %s holds the records of one partition", path)
+		return exit.Usage("remove --topic",
+			"--topic applies only to a metadata log, but %s holds the records of one partition", path)
 	case isTail:
 		return d.tail(path, notes)
 	case isReplica:
@@ -144,7 +145,8 @@ func (d *dump) directory(dir string) error {
 			return d.readError(metadata.ReadLog(filepath.Join(dir, sub), d.brokerEntry))
 		}
 	}
-	return exit.Failed("pass the data directory of a quorum node or a broker", "%s contains neither a Raft log nor a metadata log", dir)
+	return exit.Failed("pass the data directory of a quorum node or a broker",
+		"%s contains neither a Raft log nor a metadata log", dir)
 }
 
 func (d *dump) readError(err error) error {
@@ -259,7 +261,8 @@ func (o *dumped) text(w io.Writer) error {
 	offset := o.FirstOffset
 	for _, batch := range o.batches {
 		cause, reason := batch.GetCause(), batch.GetReason()
-		line := fmt.Sprintf("  %s %s by %s %s: %s %s", time.UnixMilli(batch.GetTimeMs()).UTC().Format(time.RFC3339Nano), cause.GetRequestKind(), cause.GetPrincipal(), cause.GetClientAddress(), reason.GetCode(), reason.GetText())
+		line := fmt.Sprintf("  %s %s by %s %s: %s %s", time.UnixMilli(batch.GetTimeMs()).UTC().Format(time.RFC3339Nano),
+			cause.GetRequestKind(), cause.GetPrincipal(), cause.GetClientAddress(), reason.GetCode(), reason.GetText())
 		fmt.Fprintln(&b, human.Printable(line))
 		for _, r := range batch.GetRecords() {
 			if offset > 0 {
@@ -316,7 +319,8 @@ func (w *topicFilter) concerns(batches []*metadatav1.Batch) (found bool) {
 // about reports whether a record is about the topic.
 func (w *topicFilter) about(r *metadatav1.Record) bool {
 	if c := r.GetConfig(); c != nil {
-		return c.GetResourceType() == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC && c.GetResourceName() == w.name
+		return c.GetResourceType() == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC &&
+			c.GetResourceName() == w.name
 	}
 	return w.ids[string(topicIDOf(r))]
 }

@@ -57,7 +57,8 @@ func (d *dump) tail(path string, notes io.Writer) error {
 
 // replica prints the records in the directory of a replica or a stray.
 func (d *dump) replica(dir string, notes io.Writer) error {
-	if names, _ := (vfs.OSFS{}).ReadDir(dir); slices.ContainsFunc(names, partlog.IsJournalMark) { // Inspect reports an error
+	names, _ := (vfs.OSFS{}).ReadDir(dir)
+	if slices.ContainsFunc(names, partlog.IsJournalMark) { // Inspect reports an error
 		fmt.Fprintln(notes, "this log uses the broker's journal; after a power failure, its end can be missing or look corrupt until the broker has started")
 	}
 	log, err := partlog.Inspect(nil, dir)
@@ -114,7 +115,8 @@ func (d *dump) printRecord(r recordbatch.Record) error {
 
 func (r dumpedRecord) line() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d %s key=%s value=%s", r.Offset, time.UnixMilli(r.TimestampMs).UTC().Format(time.RFC3339Nano), quoteBytes(r.Key), quoteBytes(r.Value))
+	fmt.Fprintf(&b, "%d %s key=%s value=%s",
+		r.Offset, time.UnixMilli(r.TimestampMs).UTC().Format(time.RFC3339Nano), quoteBytes(r.Key), quoteBytes(r.Value))
 	for _, h := range r.Headers {
 		fmt.Fprintf(&b, " header %q=%s", h.Key, quoteBytes(h.Value))
 	}

@@ -17,7 +17,8 @@ import (
 // Neither the text nor the JSON output may contain SCRAM keys.
 func TestLogDumpHidesKeys(t *testing.T) {
 	entry, err := fsm.EncodeEnvelope(&metadatav1.Envelope{
-		Format: fsm.EnvelopeFormat, ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(),
+		Format: fsm.EnvelopeFormat, ClusterId: fsm.UUID{1}.String(),
+		Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(),
 		Batches: []*metadatav1.Batch{{Records: []*metadatav1.Record{{Kind: &metadatav1.Record_UserScramCredential{UserScramCredential: &metadatav1.UserScramCredential{
 			Name: "ann", Mechanism: 1, Salt: []byte("SALTSALT"), StoredKey: []byte("KEYSKEYS"), ServerKey: []byte("KEYSKEYS"), Iterations: 4096,
 		}}}}}},

@@ -152,7 +152,8 @@ have lost.`,
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&wait, "wait", false, "wait until no partition is waiting; exit with 10 if --timeout expires first")
+	cmd.Flags().BoolVar(&wait, "wait", false,
+		"wait until no partition is waiting; exit with 10 if --timeout expires first")
 	return cmd
 }
 
@@ -230,7 +231,8 @@ func ElectAwaiting(s *session.Session, cmd *cobra.Command, names []string, now, 
 		return err
 	}
 	defer c.Close()
-	resp, err := c.ElectAwaiting(ctx, &controllerv1.ElectAwaitingRequest{Partitions: partitions, Now: now, ValidateOnly: dryRun})
+	resp, err := c.ElectAwaiting(ctx,
+		&controllerv1.ElectAwaitingRequest{Partitions: partitions, Now: now, ValidateOnly: dryRun})
 	if err != nil {
 		return advice.QuorumError("elect", err)
 	}
@@ -242,7 +244,8 @@ func ElectAwaiting(s *session.Session, cmd *cobra.Command, names []string, now, 
 		refused.Add(session.PartitionText(r.GetTopic(), r.GetPartitionId()), r.GetError().GetMessage())
 	}
 	if dryRun {
-		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run, records that only the missing replicas have are lost")
+		fmt.Fprintln(cmd.ErrOrStderr(),
+			"nothing was changed; without --dry-run, records that only the missing replicas have are lost")
 	}
 	table := awaitingTable(nil, resp.GetElections())
 	if err := output.Print(cmd.OutOrStdout(), s.Format, output.Message(resp), table); err != nil {

@@ -29,8 +29,12 @@ func TestAwaitingListsMissingBrokers(t *testing.T) {
 	for want, b := range map[string]*controllerv1.MissingBroker{
 		"broker 7 has not registered since the restore: 3 partitions wait":         {BrokerId: 7, Partitions: 3},
 		"broker 7 is registered, but has not reported its logs: 3 partitions wait": {BrokerId: 7, Partitions: 3, Registered: true},
-		"broker 7 has the newest records, but is fenced":                           {BrokerId: 7, Partitions: 3, Registered: true, Fenced: true},
-		"`skiff broker resume 7`): 3 partitions wait for it":                       {BrokerId: 7, Partitions: 3, Registered: true, Fenced: true, Held: true},
+		"broker 7 has the newest records, but is fenced": {
+			BrokerId: 7, Partitions: 3, Registered: true, Fenced: true,
+		},
+		"`skiff broker resume 7`): 3 partitions wait for it": {
+			BrokerId: 7, Partitions: 3, Registered: true, Fenced: true, Held: true,
+		},
 	} {
 		status := &controllerv1.ListAwaitingResponse{Awaiting: 3, MissingBrokers: []*controllerv1.MissingBroker{b}}
 		if text := awaitingSummary(status); !strings.Contains(text, want) {

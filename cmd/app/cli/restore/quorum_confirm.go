@@ -95,7 +95,8 @@ func confirmRestore(s *session.Session, cmd *cobra.Command, dryRun, yes bool) er
 	table := output.Rows{Head: []string{"lineage", "changed", "awaiting", "elected without all reports"}}
 	table.Add(value.Lineage, value.Changed, value.Awaiting, value.Elected)
 	reportInternalTopic(cmd.ErrOrStderr(), resp.GetUndeleted(), "committed offsets")
-	reportInternalTopic(cmd.ErrOrStderr(), resp.GetUndeletedTransactions(), "transactions; check `skiff txn hanging` afterwards")
+	reportInternalTopic(cmd.ErrOrStderr(), resp.GetUndeletedTransactions(),
+		"transactions; check `skiff txn hanging` afterwards")
 	if !resp.GetAlready() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "users, ACLs and tokens are those of the snapshot: later removals and deny ACLs are lost; check them with `skiff security review`")
 	}
@@ -108,12 +109,14 @@ func confirmRestore(s *session.Session, cmd *cobra.Command, dryRun, yes bool) er
 	return output.Print(cmd.OutOrStdout(), s.Format, value, table)
 }
 
-// strayRecords names the topics and partitions that only the brokers have. The confirmation starts their retention time.
+// strayRecords names the topics and partitions that only the brokers have.
+// The confirmation starts their retention time.
 func strayRecords(held *controllerv1.ListStraysResponse) (lines []string) {
 	const when = "24 hours after the confirmation (the default of log.stray.retention.ms), or earlier if disk space is low"
 	for _, t := range held.GetTopics() {
 		s := data.SummariseStray(t)
-		what, command := "is not in the restored metadata", fmt.Sprintf("skiff topic undelete --id %s", s.ID) // another topic may have had the same name
+		// another topic may have had the same name
+		what, command := "is not in the restored metadata", fmt.Sprintf("skiff topic undelete --id %s", s.ID)
 		switch {
 		case fsm.IsInternalTopic(s.Name): // see reportInternalTopic
 			continue

@@ -73,11 +73,14 @@ func RecoverCommand(s *session.Session) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&r.voters, "voters", "", "all nodes of the new quorum, as `ID@HOST:PORT,...` (required)")
 	flags.Int32SliceVar(&r.lost, "lost", nil, "treat these unreachable members of the old quorum as lost, as `ID,...`")
-	flags.StringArrayVar(&r.witnesses, "witness", nil, "also use the data `DIRECTORY` of a stopped quorum node or broker (repeatable)")
-	flags.StringVar(&r.clusterID, "cluster-id", "", "ignore nodes and brokers that do not belong to the cluster with this `ID`")
+	flags.StringArrayVar(&r.witnesses, "witness", nil,
+		"also use the data `DIRECTORY` of a stopped quorum node or broker (repeatable)")
+	flags.StringVar(&r.clusterID, "cluster-id", "",
+		"ignore nodes and brokers that do not belong to the cluster with this `ID`")
 	flags.BoolVar(&r.dryRun, "dry-run", false, "show the report without changing any node")
 	flags.BoolVar(&r.abandon, "abandon", false, "cancel an interrupted recovery that no node has committed")
-	flags.BoolVar(&r.confirm, "confirm", false, "also allow metadata changes again, if no offset is reported lost and every broker was available")
+	flags.BoolVar(&r.confirm, "confirm", false,
+		"also allow metadata changes again, if no offset is reported lost and every broker was available")
 	return cmd
 }
 
@@ -128,7 +131,8 @@ func recoverError(err error) error {
 	if exit.CodeOf(err) == exit.CodeRefused || errors.Is(err, bootstrap.ErrVoters) {
 		return restoreError(err)
 	}
-	return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("recover: %v", err), Fix: "start all voters and repeat the command; it resumes", Err: err}
+	return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("recover: %v",
+		err), Fix: "start all voters and repeat the command; it resumes", Err: err}
 }
 
 // recoverResult is what recover prints.
@@ -151,7 +155,8 @@ func (r *recovering) finish(ctx context.Context, done bootstrap.Recovered) (err 
 	if !r.dryRun {
 		value.Confirmed, err = r.activate(ctx, done)
 	}
-	if err := cmp.Or(output.Print(r.stdout, r.session.Format, value, output.Rows{Lines: value.Report.Rows()}), err); err != nil {
+	if err := cmp.Or(output.Print(r.stdout, r.session.Format, value, output.Rows{Lines: value.Report.Rows()}),
+		err); err != nil {
 		return err
 	}
 	lost := done.Report.Lost

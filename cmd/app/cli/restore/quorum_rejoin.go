@@ -122,7 +122,8 @@ func (r *rejoining) checkQuorum(cmd *cobra.Command, plan *identity.RejoinPlan) e
 	}
 	if err != nil {
 		return &exit.Error{
-			Code: exit.CodeRefused, Cause: fmt.Sprintf("no active controller at %s; nothing was changed: %s", strings.Join(controllers, ", "), client.Reason(err)),
+			Code: exit.CodeRefused, Cause: fmt.Sprintf("no active controller at %s; nothing was changed: %s",
+				strings.Join(controllers, ", "), client.Reason(err)),
 			Fix: "start the other nodes, or pass their addresses with --controllers; if their disks are lost, keep this one and run `skiff doctor`", Err: err,
 		}
 	}
@@ -130,14 +131,16 @@ func (r *rejoining) checkQuorum(cmd *cobra.Command, plan *identity.RejoinPlan) e
 	if plan.ClusterID != "" && found != plan.ClusterID {
 		return &exit.Error{
 			Code: exit.CodeRefused, Fix: "correct --data-dir or --controllers",
-			Cause: fmt.Sprintf("%s belongs to cluster %s, but the active controller belongs to cluster %s; nothing was changed", r.dir, plan.ClusterID, found),
+			Cause: fmt.Sprintf("%s belongs to cluster %s, but the active controller belongs to cluster %s; nothing was changed",
+				r.dir, plan.ClusterID, found),
 		}
 	}
 	plan.ClusterID = found
 	return nil
 }
 
-// checkNodeOwner fails if another user runs the node in dir. That user could not read the files that this command writes.
+// checkNodeOwner fails if another user runs the node in dir.
+// That user could not read the files that this command writes.
 func checkNodeOwner(dir string) error {
 	info, err := os.Stat(filepath.Join(dir, disk.LockFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -159,7 +162,8 @@ func rejoinError(err error) error {
 	case errors.Is(err, disk.ErrLocked):
 		return exit.Failed("stop the node first", "%v", err)
 	case errors.Is(err, identity.ErrNotQuorumDirectory), errors.Is(err, fs.ErrNotExist):
-		return exit.Usage("pass the node's metadata.log.dir; for a new disk, start the node and run `skiff quorum replace ID`", "%v", err)
+		return exit.Usage(
+			"pass the node's metadata.log.dir; for a new disk, start the node and run `skiff quorum replace ID`", "%v", err)
 	case errors.As(err, &stop):
 		return stop
 	}

@@ -27,7 +27,8 @@ func SnapshotCommand() *cobra.Command {
 	s := session.New(cmd)
 	s.Timeout = snapshotTimeout
 	cmd.PersistentFlags().Lookup("timeout").DefValue = snapshotTimeout.String()
-	cmd.AddCommand(snapshotSave(s), snapshotInspect(s), snapshotTop(s), snapshotVerify(s), snapshotDiff(s), snapshotRestore(s))
+	cmd.AddCommand(snapshotSave(s), snapshotInspect(s), snapshotTop(s),
+		snapshotVerify(s), snapshotDiff(s), snapshotRestore(s))
 	return cmd
 }
 
@@ -103,10 +104,12 @@ position.`,
 				return err
 			}
 			if unread > 0 && unread == bad {
-				return exit.Failed("pass files written by `skiff snapshot save`", "%d of %d files could not be read", unread, len(args))
+				return exit.Failed("pass files written by `skiff snapshot save`", "%d of %d files could not be read",
+					unread, len(args))
 			}
 			if bad > 0 {
-				return exit.Failed("use another snapshot, or create one with `skiff snapshot save`", "%d of %d snapshots are invalid", bad, len(args))
+				return exit.Failed("use another snapshot, or create one with `skiff snapshot save`",
+					"%d of %d snapshots are invalid", bad, len(args))
 			}
 			return nil
 		},

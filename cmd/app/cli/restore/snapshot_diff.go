@@ -76,7 +76,8 @@ Exits like diff: 0 if there are no differences, 1 if there are, and 2 on an erro
 		Example: "  skiff snapshot diff monday.snapshot tuesday.snapshot\n  skiff snapshot diff nightly.snapshot --live -o json",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if want := 2 - boolToInt(live); len(args) != want {
-				return exit.Usage(cmd.CommandPath()+" --help", "%s takes %d arguments here, got %d", cmd.CommandPath(), want, len(args))
+				return exit.Usage(cmd.CommandPath()+" --help", "%s takes %d arguments here, got %d",
+					cmd.CommandPath(), want, len(args))
 			}
 			return nil
 		},
@@ -131,8 +132,10 @@ func (d diffed) printChanges(w io.Writer, format output.Format) error {
 		Head: []string{"", "source", "cluster id", "lineage", "metadata offset", "controller epoch", "digest"},
 		Wide: []string{"controller epoch"}, Below: []string{"source"},
 	}
-	table.Add("a", d.A.Source, d.A.ClusterID, d.A.Lineage, d.A.MetadataOffset, d.A.ControllerEpoch, session.ShortDigest(d.A.Digest))
-	table.Add("b", d.B.Source, d.B.ClusterID, d.B.Lineage, d.B.MetadataOffset, d.B.ControllerEpoch, session.ShortDigest(d.B.Digest))
+	table.Add("a", d.A.Source, d.A.ClusterID, d.A.Lineage,
+		d.A.MetadataOffset, d.A.ControllerEpoch, session.ShortDigest(d.A.Digest))
+	table.Add("b", d.B.Source, d.B.ClusterID, d.B.Lineage,
+		d.B.MetadataOffset, d.B.ControllerEpoch, session.ShortDigest(d.B.Digest))
 	for _, c := range d.Changes {
 		table.Add(fsm.Change{Kind: c.Kind, Name: c.Name, Field: c.Field, Old: c.A, New: c.B})
 	}

@@ -110,7 +110,8 @@ func inspectFile(path string, top int, stderr io.Writer) (*fsm.SnapshotInfo, err
 func inspectedOf(path string, info *fsm.SnapshotInfo) *inspected {
 	v := &inspected{
 		File: path, Bytes: info.Bytes, Format: info.Format, FeatureLevel: info.FeatureLevel, ClusterID: info.ClusterID,
-		Lineage: info.Lineage.ID.String(), Ancestors: []ancestor{}, Confirmed: info.Confirmed, MetadataOffset: info.NextOffset - 1,
+		Lineage: info.Lineage.ID.String(), Ancestors: []ancestor{},
+		Confirmed: info.Confirmed, MetadataOffset: info.NextOffset - 1,
 		ControllerEpoch: info.ControllerEpoch, EpochBase: info.EpochBase, ClaimOffset: info.ClaimOffset, ClaimedBy: -1,
 		NextProducerID: info.NextProducerID, Digest: hex.EncodeToString(info.Digest[:]), Kinds: []kindUsage{},
 	}
@@ -209,7 +210,8 @@ func (v *inspected) list(img *fsm.Image, topics, brokers bool) {
 		v.Brokers = append(v.Brokers, inspect.BrokerOf(img, b).Broker)
 	}
 	for c := range img.Controllers() {
-		v.ControllerNodes = append(v.ControllerNodes, inspectedQuorumd{ID: c.ID, DirectoryID: c.DirectoryID.String(), Listeners: listenerTexts(c.Listeners)})
+		v.ControllerNodes = append(v.ControllerNodes,
+			inspectedQuorumd{ID: c.ID, DirectoryID: c.DirectoryID.String(), Listeners: listenerTexts(c.Listeners)})
 	}
 }
 
@@ -280,7 +282,8 @@ file is read and verified.`,
 			list := make([]objectUsage, 0, len(info.Top))
 			table := output.Rows{Head: []string{"object", "bytes", "share", "partitions", "records"}}
 			for _, o := range info.Top {
-				u := objectUsage{Object: o.Object, Bytes: o.Bytes, Share: fmt.Sprintf("%.1f%%", 100*float64(o.Bytes)/float64(info.Bytes)), Partitions: o.Partitions, Records: o.Records}
+				u := objectUsage{Object: o.Object, Bytes: o.Bytes, Share: fmt.Sprintf("%.1f%%",
+					100*float64(o.Bytes)/float64(info.Bytes)), Partitions: o.Partitions, Records: o.Records}
 				list = append(list, u)
 				table.Add(u.Object, u.Bytes, u.Share, u.Partitions, u.Records)
 			}

@@ -78,11 +78,15 @@ each broker needs "skiff broker adopt".`,
 	flags.StringVar(&r.voters, "voters", "", "all nodes of the new quorum, as `ID@HOST:PORT,...` (required)")
 	flags.StringVar(&r.clusterID, "cluster-id", "", "`ID` of the new cluster, without --replace (default: a random id)")
 	flags.BoolVar(&r.replace, "replace", false, "take over the original cluster and its brokers")
-	flags.BoolVar(&r.endRunning, "yes-end-the-running-quorum", false, "with --replace: restore even if the old quorum is still running, and stop it permanently")
-	flags.BoolVar(&r.goBack, "yes-go-back", false, "with --replace: restore even if newer metadata exists, and drop the changes since the snapshot")
+	flags.BoolVar(&r.endRunning, "yes-end-the-running-quorum", false,
+		"with --replace: restore even if the old quorum is still running, and stop it permanently")
+	flags.BoolVar(&r.goBack, "yes-go-back", false,
+		"with --replace: restore even if newer metadata exists, and drop the changes since the snapshot")
 	flags.BoolVar(&r.dryRun, "dry-run", false, "check the file and the nodes, and show the result without restoring")
-	flags.StringArrayVar(&r.witnesses, "witness", nil, "start above the offsets and epochs found in `PATH`, a data directory or snapshot of the lost cluster (repeatable)")
-	flags.StringArrayVar(&r.repairs, "repair", nil, "repair an inconsistent snapshot with this `RULE`; the error message lists the rules (repeatable)")
+	flags.StringArrayVar(&r.witnesses, "witness", nil,
+		"start above the offsets and epochs found in `PATH`, a data directory or snapshot of the lost cluster (repeatable)")
+	flags.StringArrayVar(&r.repairs, "repair", nil,
+		"repair an inconsistent snapshot with this `RULE`; the error message lists the rules (repeatable)")
 	return cmd
 }
 
@@ -107,16 +111,19 @@ func (r *restoring) run(ctx context.Context, path string) error {
 	}
 	options.WatchForBrokers = true
 	progress.Update(output.Task{Name: "restoring"})
-	ctx, cancel := context.WithTimeout(ctx, r.session.Timeout+bootstrap.BrokerWatch+2*askBrokerTimeout) // an unreachable broker delays both checks
+	// An unreachable broker delays both checks.
+	ctx, cancel := context.WithTimeout(ctx, r.session.Timeout+bootstrap.BrokerWatch+2*askBrokerTimeout)
 	defer cancel()
 	restored, err := bootstrap.Restore(ctx, nodes,
 		bootstrap.Restoration{
-			Image: img, Replace: r.replace, Witnesses: witnesses, Controllers: r.session.KnownControllers(), EndRunning: r.endRunning, DryRun: r.dryRun,
+			Image: img, Replace: r.replace, Witnesses: witnesses,
+			Controllers: r.session.KnownControllers(), EndRunning: r.endRunning, DryRun: r.dryRun,
 			AskBroker: brokerAsker(r.session), GoBack: r.goBack,
 		},
 		options)
 	if errors.Is(err, bootstrap.ErrNewerMetadata) {
-		return exit.Refused("nothing was changed. To keep it, "+r.wayWithoutLoss(restored)+". To drop it on purpose, which can delete records, add --yes-go-back", "%v", err)
+		return exit.Refused("nothing was changed. To keep it, "+r.wayWithoutLoss(restored)+
+			". To drop it on purpose, which can delete records, add --yes-go-back", "%v", err)
 	}
 	if err != nil {
 		return restoreError(err)
@@ -177,7 +184,8 @@ func restoreError(err error) error {
 	case errors.Is(err, bootstrap.ErrRestoration):
 		return &exit.Error{Code: exit.CodeUsage, Cause: err.Error(), Fix: "nothing was changed; see `skiff snapshot restore --help` for valid flag combinations", Err: err}
 	}
-	return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("restore: %v", err), Fix: "start the nodes and repeat the command; it resumes", Err: err}
+	return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("restore: %v",
+		err), Fix: "start the nodes and repeat the command; it resumes", Err: err}
 }
 
 // restoreSide summarises the metadata before or after a restore.
@@ -248,7 +256,8 @@ func (v *restoreResult) hideRandomIDs(clusterKnown bool) {
 // report prints the result and the next steps.
 func (r *restoring) report(path string, done bootstrap.Restored) error {
 	value := restoreResult{
-		File: path, PlanID: done.PlanID.String(), DryRun: r.dryRun, Changed: !r.dryRun && !done.AlreadyInitialised, Resumed: done.Resumed,
+		File: path, PlanID: done.PlanID.String(), DryRun: r.dryRun,
+		Changed: !r.dryRun && !done.AlreadyInitialised, Resumed: done.Resumed,
 		Snapshot: sideOf(done.Before), Restored: sideOf(done.After), Irreversible: r.irreversible(done), Next: r.next(done),
 	}
 	if r.dryRun && !done.Resumed {
@@ -289,8 +298,8 @@ func (r *restoring) report(path string, done bootstrap.Restored) error {
 // leaderTimeout is how long restore waits for an active controller. An election takes about a second.
 const leaderTimeout = 15 * time.Second
 
-// awaitLeader waits for an active controller, and then for the other nodes, so that the next command finds a healthy quorum.
-// A timeout is only a warning, because the restore itself is complete.
+// awaitLeader waits for an active controller, and then for the other nodes, so that the next command finds a healthy
+// quorum. A timeout is only a warning, because the restore itself is complete.
 func (r *restoring) awaitLeader() {
 	controllers := addressesOfVoters(r.voters)
 	c, err := r.session.DialQuorum(controllers)
@@ -308,7 +317,8 @@ func (r *restoring) awaitLeader() {
 	}
 	r.note(fmt.Sprintf("node %d is the active controller", id))
 	if err := voters.AwaitServing(ctx, c, controllers); err != nil {
-		r.note(fmt.Sprintf("warning: the quorum is restored, but not ready yet (%s); check `skiff quorum status`", client.Reason(err)))
+		r.note(fmt.Sprintf("warning: the quorum is restored, but not ready yet (%s); check `skiff quorum status`",
+			client.Reason(err)))
 	}
 }
 

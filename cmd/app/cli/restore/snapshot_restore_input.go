@@ -52,7 +52,8 @@ func (r *restoring) repair(path string, img *fsm.Image) (*fsm.Image, error) {
 	for i, name := range r.repairs {
 		rules[i] = fsm.RepairRule(name)
 		if rules[i].Text() == "" {
-			return nil, exit.Usage("run the command without --repair to list the rules that this snapshot needs", "unknown repair rule %q", name)
+			return nil, exit.Usage("run the command without --repair to list the rules that this snapshot needs",
+				"unknown repair rule %q", name)
 		}
 	}
 	repaired, err := fsm.Repair(img, rules...)
@@ -77,7 +78,8 @@ func (r *restoring) suggestRepairs(path string, broken error, plan *fsm.RepairPl
 	for _, s := range plan.Steps {
 		flags += " --repair " + string(s.Rule)
 	}
-	return exit.Failed("use another snapshot, or accept the losses listed above and repeat the command with"+flags, "%s", cause)
+	return exit.Failed("use another snapshot, or accept the losses listed above and repeat the command with"+flags,
+		"%s", cause)
 }
 
 // list prints the required repair rules, with example violations.
@@ -98,7 +100,8 @@ func (r *restoring) readWitnesses() ([]recovery.Witness, error) {
 		if err != nil {
 			return nil, exit.Failed(omitWitnessFix, "witness %s: %v", path, err)
 		}
-		r.note(fmt.Sprintf("witness %s: %s, controller epoch %d", path, position(w.Lineage, w.Reached.Next-1), w.Reached.Epoch))
+		r.note(fmt.Sprintf("witness %s: %s, controller epoch %d",
+			path, position(w.Lineage, w.Reached.Next-1), w.Reached.Epoch))
 		list = append(list, w.Witness)
 	}
 	return list, nil

@@ -25,14 +25,22 @@ func TestRestoreDryRunHidesRandomIDs(t *testing.T) {
 	for name, c := range map[string]struct {
 		replace, resumed bool
 		clusterID        string // cluster id in the result of the dry run
-	}{"a new cluster": {clusterID: fsm.UUID{7}.String()}, "in its place": {replace: true, clusterID: before.ClusterID()}, "a plan that is there": {resumed: true, clusterID: fsm.UUID{7}.String()}} {
+	}{"a new cluster": {clusterID: fsm.UUID{7}.String()},
+		"in its place": {replace: true, clusterID: before.ClusterID()}, "a plan that is there": {
+			resumed: true, clusterID: fsm.UUID{7}.String(),
+		}} {
 		after, err := fsm.StartLineage(before, fsm.LineageParams{ClusterID: c.clusterID, UUID: fsm.UUID{8}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		var stdout, stderr bytes.Buffer
-		r := &restoring{session: &session.Session{Format: "json"}, voters: "101@h:1", replace: c.replace, dryRun: true, stdout: &stdout, stderr: &stderr}
-		done := bootstrap.Restored{Before: before, After: after, Result: bootstrap.Result{ClusterID: c.clusterID, Lineage: after.Lineage().ID, Resumed: c.resumed}}
+		r := &restoring{
+			session: &session.Session{Format: "json"}, voters: "101@h:1",
+			replace: c.replace, dryRun: true, stdout: &stdout, stderr: &stderr,
+		}
+		done := bootstrap.Restored{Before: before, After: after, Result: bootstrap.Result{
+			ClusterID: c.clusterID, Lineage: after.Lineage().ID, Resumed: c.resumed,
+		}}
 		if err := r.report("x", done); err != nil {
 			t.Fatal(err)
 		}

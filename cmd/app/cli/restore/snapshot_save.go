@@ -38,7 +38,8 @@ type saved struct {
 
 func (s saved) table() output.Rows {
 	return output.Fields("file", s.File, "source", s.Source, "cluster id", s.ClusterID, "lineage", s.Lineage,
-		"metadata offset", s.MetadataOffset, "known committed", s.KnownCommitted, "digest", session.ShortDigest(s.Digest), "size", human.Bytes(s.Bytes))
+		"metadata offset", s.MetadataOffset, "known committed",
+		s.KnownCommitted, "digest", session.ShortDigest(s.Digest), "size", human.Bytes(s.Bytes))
 }
 
 // statusTimeout bounds the status requests that select the source node.
@@ -82,7 +83,8 @@ pass --committed.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&save.from, "from", "", "save from the quorum node at `HOST:PORT`, even if it lags (default: the active controller)")
+	flags.StringVar(&save.from, "from", "",
+		"save from the quorum node at `HOST:PORT`, even if it lags (default: the active controller)")
 	flags.StringVar(&save.dataDir, "data-dir", "", "save from the data `DIRECTORY` of a broker or a stopped quorum node")
 	flags.BoolVar(&save.committed, "committed", false, "with --data-dir: omit entries that may be uncommitted")
 	flags.BoolVar(&save.overwrite, "overwrite", false, "replace FILE if it exists (follows symbolic links)")
@@ -149,13 +151,15 @@ func (s *saving) live(ctx context.Context, sink io.Writer) (saved, error) {
 	}
 	defer c.Close()
 	begin, err := c.SaveSnapshot(ctx, source, sink, func(b *client.SavedSnapshot) {
-		fmt.Fprintf(s.stderr, "saving from node %d at %s: %s, %d partitions\n", b.GetNodeId(), source, position(lineageOf(b), b.GetNextMetadataOffset()-1), b.GetPartitions())
+		fmt.Fprintf(s.stderr, "saving from node %d at %s: %s, %d partitions\n",
+			b.GetNodeId(), source, position(lineageOf(b), b.GetNextMetadataOffset()-1), b.GetPartitions())
 	})
 	if err != nil {
 		return saved{}, saveError(source, err)
 	}
 	return saved{
-		Source: fmt.Sprintf("node %d at %s", begin.GetNodeId(), source), ClusterID: begin.GetClusterId(), Lineage: lineageOf(begin).String(),
+		Source: fmt.Sprintf("node %d at %s",
+			begin.GetNodeId(), source), ClusterID: begin.GetClusterId(), Lineage: lineageOf(begin).String(),
 		MetadataOffset: begin.GetNextMetadataOffset() - 1, KnownCommitted: begin.GetNextMetadataOffset() - 1,
 	}, nil
 }
@@ -180,7 +184,8 @@ func (s *saving) source(ctx context.Context) (*client.Client, string, error) {
 			"no quorum node at %s can provide a snapshot: %s", strings.Join(controllers, ", "), troubles(status))
 	}
 	if !best.Active {
-		fmt.Fprintf(s.stderr, "warning: no controller is active; saving from node %d, which may lack the latest changes\n", best.ID)
+		fmt.Fprintf(s.stderr,
+			"warning: no controller is active; saving from node %d, which may lack the latest changes\n", best.ID)
 	}
 	return c, best.Address, nil
 }
@@ -248,7 +253,8 @@ func (s *saving) offline(_ context.Context, sink io.Writer) (saved, error) {
 		return saved{}, exit.Failed("free disk space, or save to another disk", "%v", err)
 	}
 	if from.trouble != nil {
-		s.incomplete = fmt.Errorf("the disk could not be read beyond metadata offset %d: %w", from.image.AppliedOffset(), from.trouble)
+		s.incomplete = fmt.Errorf("the disk could not be read beyond metadata offset %d: %w",
+			from.image.AppliedOffset(), from.trouble)
 	}
 	return saved{
 		Source: from.source, ClusterID: img.ClusterID(), Lineage: img.Lineage().ID.String(),
@@ -262,12 +268,14 @@ func (s *saving) warn(from *diskMetadata) {
 	if known == last {
 		return
 	}
-	fmt.Fprintf(s.stderr, "metadata offsets up to %d are committed; offsets %d to %d (%d entries) may be uncommitted\n", known, known+1, last, from.unknown)
+	fmt.Fprintf(s.stderr, "metadata offsets up to %d are committed; offsets %d to %d (%d entries) may be uncommitted\n",
+		known, known+1, last, from.unknown)
 	if s.committed {
 		fmt.Fprintln(s.stderr, "--committed omits those entries, so the snapshot may lack acknowledged changes")
 		return
 	}
-	fmt.Fprintln(s.stderr, "the snapshot includes those entries, so it may contain unacknowledged changes; pass --committed to omit them")
+	fmt.Fprintln(s.stderr,
+		"the snapshot includes those entries, so it may contain unacknowledged changes; pass --committed to omit them")
 }
 
 // snapshotPerm makes snapshots private, because they contain credentials.
@@ -299,10 +307,12 @@ func createSnapshot(path string, stdout io.Writer, overwrite bool) (*snapshotSin
 	}
 	temp := s.target + ".tmp"
 	if at, err := output.Target(temp); err != nil || at != temp {
-		return nil, exit.Usage("move it away, or choose another name", "cannot use %s as the temporary file: it exists and is not a regular file", temp)
+		return nil, exit.Usage("move it away, or choose another name",
+			"cannot use %s as the temporary file: it exists and is not a regular file", temp)
 	}
 	if s.temp, err = os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, snapshotPerm); err != nil {
-		return nil, exit.Failed("check that the directory exists and that this user may write to it", "create the snapshot: %v", err)
+		return nil, exit.Failed("check that the directory exists and that this user may write to it",
+			"create the snapshot: %v", err)
 	}
 	s.out = s.temp
 	return s, nil

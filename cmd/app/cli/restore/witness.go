@@ -57,7 +57,8 @@ func readWitness(name, path string, withRaftState bool) (bootstrap.Copy, error) 
 }
 
 func copyOf(name string, broker int32, img *fsm.Image) bootstrap.Copy {
-	return bootstrap.Copy{Witness: recovery.FromImage(name, broker, img), Load: func(context.Context, int64) (*fsm.Image, error) { return img, nil }}
+	return bootstrap.Copy{Witness: recovery.FromImage(name, broker,
+		img), Load: func(context.Context, int64) (*fsm.Image, error) { return img, nil }}
 }
 
 const omitWitnessFix = "omit this witness or use another one; nothing was changed"

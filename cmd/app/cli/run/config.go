@@ -59,7 +59,8 @@ func checkConfig(ctx context.Context, role config.Role, in config.Input) (warnin
 		return nil, err
 	}
 	unreachable, conflicts := daemon.CheckQuorum(ctx, b)
-	return slices.Concat(b.Warnings, b.SecurityWarnings(), daemon.CheckAddresses(ctx, b.CheckAddresses), unreachable, conflicts), nil
+	return slices.Concat(b.Warnings, b.SecurityWarnings(),
+		daemon.CheckAddresses(ctx, b.CheckAddresses), unreachable, conflicts), nil
 }
 
 // checkCertificates loads every certificate that the node would load at its start.

@@ -91,24 +91,27 @@ func prepareContainer(ctx context.Context) (*env.Container, error) {
 	return env.Load("/", os.Environ())
 }
 
-// createUsers creates the SCRAM credentials that are missing. It keeps the others, so that a restart never undoes a change of
-// a password.
+// createUsers creates the SCRAM credentials that are missing. It keeps the others, so that a restart never undoes a
+// change of a password.
 func createUsers(ctx context.Context, quorum *client.Client, users []env.ScramUser, logger hclog.Logger) error {
 	const verb = "create the SCRAM users"
 	for _, user := range users {
-		existing, err := quorum.ListScramCredentials(ctx, &controllerv1.ListScramCredentialsRequest{Names: []string{user.User}})
+		existing, err := quorum.ListScramCredentials(ctx,
+			&controllerv1.ListScramCredentialsRequest{Names: []string{user.User}})
 		if err != nil {
 			return advice.QuorumError(verb, err)
 		}
 		if slices.ContainsFunc(existing.GetCredentials(), func(c *controllerv1.ScramCredentialInfo) bool { return c.GetMechanism() == int32(user.Mechanism) }) {
-			logger.Info("SCRAM user exists and keeps its password", "user", user.User, "mechanism", user.Mechanism, "fix", "to change it, run `skiff user set`")
+			logger.Info("SCRAM user exists and keeps its password",
+				"user", user.User, "mechanism", user.Mechanism, "fix", "to change it, run `skiff user set`")
 			continue
 		}
 		u, err := security.ScramUpsertion(user.User, user.Mechanism, security.ScramIterations, string(user.Password))
 		if err != nil {
 			return err
 		}
-		out, err := security.AlterScram(ctx, quorum, []*controllerv1.AlterScramCredentialsRequest{{Upsertions: []*controllerv1.ScramUpsertion{u}}}, false)
+		out, err := security.AlterScram(ctx, quorum,
+			[]*controllerv1.AlterScramCredentialsRequest{{Upsertions: []*controllerv1.ScramUpsertion{u}}}, false)
 		if err != nil {
 			return advice.QuorumError(verb, err)
 		}

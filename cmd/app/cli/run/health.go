@@ -63,10 +63,14 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 			return nil
 		},
 	}
-	cmd.Flags().StringSliceVar(&admins, "admin", []string{"127.0.0.1:9644", "127.0.0.1:9645"}, "admin addresses of the nodes to check, `host:port,...`; write https://host:port for admin.tls")
-	cmd.Flags().StringSliceVar(&controllers, "controllers", []string{"127.0.0.1:9093"}, "addresses of the quorum nodes, `host:port,...`")
-	cmd.Flags().BoolVar(&inSync, "in-sync", false, "also require that a broker has been in all its ISRs since it started; use it for rolling restarts")
-	cmd.Flags().BoolVar(&ifNode, "if-node", false, "succeed in a container of the image that runs no node, such as one for clients")
+	cmd.Flags().StringSliceVar(&admins, "admin", []string{"127.0.0.1:9644", "127.0.0.1:9645"},
+		"admin addresses of the nodes to check, `host:port,...`; write https://host:port for admin.tls")
+	cmd.Flags().StringSliceVar(&controllers, "controllers", []string{"127.0.0.1:9093"},
+		"addresses of the quorum nodes, `host:port,...`")
+	cmd.Flags().BoolVar(&inSync, "in-sync", false,
+		"also require that a broker has been in all its ISRs since it started; use it for rolling restarts")
+	cmd.Flags().BoolVar(&ifNode, "if-node", false,
+		"succeed in a container of the image that runs no node, such as one for clients")
 	s.CommandConfigFlag(cmd.Flags())
 	return cmd
 }

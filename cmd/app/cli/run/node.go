@@ -29,7 +29,8 @@ type nodeFlags struct {
 func NodeCommand() *cobra.Command {
 	f := &nodeFlags{format: output.Table}
 	cmd := session.ParentCommand("node", "List, stop and restart the nodes of a local cluster started by `skiff up`")
-	cmd.PersistentFlags().StringVar(&f.data, "data", session.DataDefault(), "`DIRECTORY` of the local cluster (env SKIFF_DATA)")
+	cmd.PersistentFlags().StringVar(&f.data, "data", session.DataDefault(),
+		"`DIRECTORY` of the local cluster (env SKIFF_DATA)")
 	cmd.PersistentFlags().VarP(&f.format, "output", "o", "output format")
 	cmd.AddCommand(f.list())
 	for _, v := range []struct{ verb, short string }{
@@ -85,7 +86,8 @@ func (f *nodeFlags) verb(verb, short string) *cobra.Command {
 		cmd.Flags().BoolVar(&f.force, "force", false, "skip the check that the pid belongs to the node")
 	}
 	if verb == localcluster.Restart {
-		cmd.Flags().DurationVar(&f.wait, "wait", 15*time.Second, "how long to wait for restarted brokers to rejoin their ISRs; 0 returns at once")
+		cmd.Flags().DurationVar(&f.wait, "wait", 15*time.Second,
+			"how long to wait for restarted brokers to rejoin their ISRs; 0 returns at once")
 	}
 	return cmd
 }
@@ -114,7 +116,8 @@ func (f *nodeFlags) awaitRestarted(cmd *cobra.Command, up *localcluster.Client, 
 			return exit.Failed("repair the cause, and restart it again", "%w", err)
 		}
 		if err != nil {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s is not in sync after %s: %v; see `skiff explain broker %d`\n", spec.Name, f.wait, err, spec.ID)
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s is not in sync after %s: %v; see `skiff explain broker %d`\n",
+				spec.Name, f.wait, err, spec.ID)
 		}
 	}
 	return nil

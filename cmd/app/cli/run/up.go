@@ -91,11 +91,14 @@ func addUpFlags(f *pflag.FlagSet, o *localcluster.Options) {
 	f.IntVar(&o.Brokers, "brokers", 3, "number of brokers")
 	f.StringVar(&o.Data, "data", session.DataDefault(), "`DIRECTORY` for the cluster's data and logs (env SKIFF_DATA)")
 	f.IntVar(&o.Port, "port", 9092, "port of the first broker; 0 picks free ports and reuses them on later starts")
-	f.IntVar(&o.ConsolePort, "console-port", 0, "`PORT` of the console (default: 9600, shifted by --port, or a free port if that is taken)")
+	f.IntVar(&o.ConsolePort, "console-port", 0,
+		"`PORT` of the console (default: 9600, shifted by --port, or a free port if that is taken)")
 	f.StringSliceVar(&o.Racks, "racks", nil, "`RACKS` to assign to the brokers round-robin, for example a,b,c")
 	f.BoolVar(&o.Secure, "secure", false, "create a cluster with TLS, SASL and ACLs, and print how to connect")
-	f.BoolVar(&o.Namespaces, "network-namespaces", false, "run each node in its own network namespace, for skiff node isolate (requires Linux and root)")
-	f.StringVar(&o.ReadyFile, "ready-file", "", "write the cluster's addresses to this JSON `FILE` when all nodes are ready")
+	f.BoolVar(&o.Namespaces, "network-namespaces", false,
+		"run each node in its own network namespace, for skiff node isolate (requires Linux and root)")
+	f.StringVar(&o.ReadyFile, "ready-file", "",
+		"write the cluster's addresses to this JSON `FILE` when all nodes are ready")
 	f.StringArrayVar(&o.Set, "set", nil, "set a config key on all nodes, as `KEY=VALUE` (repeatable)")
 	o.Wait = time.Minute
 	f.Var((*session.TimeoutFlag)(&o.Wait), "wait", "how long to wait for all nodes to become ready")
@@ -107,7 +110,8 @@ func initialise(ctx context.Context, s *session.Session, nodes []localcluster.Sp
 	for _, node := range nodes {
 		members = append(members, bootstrap.Voter{NodeID: node.ID, Address: node.Address()})
 	}
-	if _, err := voters.Init(ctx, s, members, bootstrap.Options{NewCluster: true, Level: level}); err != nil || s.LocalCredentials() == "" {
+	if _, err := voters.Init(ctx, s, members, bootstrap.Options{NewCluster: true, Level: level}); err != nil ||
+		s.LocalCredentials() == "" {
 		return err
 	}
 	password, err := localcluster.Secrets(s.Data).Password()

@@ -95,7 +95,8 @@ func (a *aclFlags) numbers(any, pattern, permission int32) (resource, patternTyp
 // entries returns one ACL entry per operation.
 func (a *aclFlags) entries() ([]*metadatav1.AccessControlEntry, error) {
 	if a.resource == "" || a.principal == "" || len(a.operations) == 0 || (a.name == "" && a.resource != "cluster") {
-		return nil, exit.Usage("skiff acl add --allow-principal User:alice --operation read --topic orders", "an ACL needs a principal, an operation and a resource")
+		return nil, exit.Usage("skiff acl add --allow-principal User:alice --operation read --topic orders",
+			"an ACL needs a principal, an operation and a resource")
 	}
 	resource, pattern, permission, operations, err := a.numbers(0, aclLiteral, aclAllow)
 	if err != nil {
@@ -111,7 +112,8 @@ func (a *aclFlags) entries() ([]*metadatav1.AccessControlEntry, error) {
 	var list []*metadatav1.AccessControlEntry
 	for _, operation := range operations {
 		list = append(list, &metadatav1.AccessControlEntry{
-			ResourceType: resource, ResourceName: name, PatternType: pattern, Principal: a.principal, Host: host, Operation: operation, Permission: permission,
+			ResourceType: resource, ResourceName: name, PatternType: pattern,
+			Principal: a.principal, Host: host, Operation: operation, Permission: permission,
 		})
 	}
 	return list, nil
@@ -132,7 +134,8 @@ func (a *aclFlags) filters() ([]*controllerv1.AclFilter, error) {
 	var list []*controllerv1.AclFilter
 	for _, operation := range operations {
 		list = append(list, &controllerv1.AclFilter{
-			ResourceType: resource, ResourceName: optional(a.name), PatternType: pattern, Principal: optional(a.principal), Host: optional(a.host),
+			ResourceType: resource, ResourceName: optional(a.name), PatternType: pattern,
+			Principal: optional(a.principal), Host: optional(a.host),
 			Operation: operation, Permission: permission,
 		})
 	}
@@ -203,17 +206,19 @@ func aclAdd(s *session.Session) *cobra.Command {
 			for _, name := range slices.Concat(flags.allow, flags.deny, []string{flags.principal}) {
 				session.WarnOfPrincipalType(cmd.ErrOrStderr(), name)
 			}
-			return s.MutateSecurity(cmd, dryRun, "add ACLs", func(ctx context.Context, c session.SecurityClient) (session.Outcome, error) {
-				resp, err := c.CreateAcls(ctx, &controllerv1.CreateAclsRequest{Context: session.RequestContext("CreateAcls"), Entries: entries, ValidateOnly: dryRun})
-				out := session.Outcome{DryRun: resp.GetDryRun()}
-				if quorum, ok := c.(*client.Client); ok && err == nil { // a broker without an authorizer rejects the request itself
-					out.Notes = enforcementNotes(ctx, s, quorum)
-				}
-				for i, r := range resp.GetResults() {
-					out.Items = append(out.Items, session.Item(aclText(entries[i]), r.GetError()))
-				}
-				return out, err
-			})
+			return s.MutateSecurity(cmd, dryRun,
+				"add ACLs", func(ctx context.Context, c session.SecurityClient) (session.Outcome, error) {
+					resp, err := c.CreateAcls(ctx, &controllerv1.CreateAclsRequest{Context: session.RequestContext("CreateAcls"), Entries: entries, ValidateOnly: dryRun})
+					out := session.Outcome{DryRun: resp.GetDryRun()}
+					quorum, ok := c.(*client.Client)
+					if ok && err == nil { // a broker without an authorizer rejects the request itself
+						out.Notes = enforcementNotes(ctx, s, quorum)
+					}
+					for i, r := range resp.GetResults() {
+						out.Items = append(out.Items, session.Item(aclText(entries[i]), r.GetError()))
+					}
+					return out, err
+				})
 		},
 	}
 	flags.add(cmd.Flags())
@@ -239,7 +244,8 @@ func enforcementNotes(ctx context.Context, s *session.Session, c *client.Client)
 	}
 	switch {
 	case len(open) > 0:
-		return []string{fmt.Sprintf("note: brokers [%s] do not enforce ACLs, because they do not set authorizer.class.name", session.IDs(open))}
+		return []string{fmt.Sprintf("note: brokers [%s] do not enforce ACLs, because they do not set authorizer.class.name",
+			session.IDs(open))}
 	case err != nil || len(reports) < len(status.GetObservers()):
 		return unknown
 	}
@@ -261,9 +267,10 @@ ACL of a user, pass --principal.`,
 			if err != nil {
 				return err
 			}
-			return s.MutateSecurity(cmd, dryRun, "remove ACLs", func(ctx context.Context, c session.SecurityClient) (session.Outcome, error) {
-				return removeACLs(ctx, c, filters, dryRun)
-			})
+			return s.MutateSecurity(cmd, dryRun,
+				"remove ACLs", func(ctx context.Context, c session.SecurityClient) (session.Outcome, error) {
+					return removeACLs(ctx, c, filters, dryRun)
+				})
 		},
 	}
 	flags.add(cmd.Flags())

@@ -29,15 +29,20 @@ func (k *kafkaACLFlags) add(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&k.tokens, "delegation-token", nil, "`ID` of a delegation token, or * for all (repeatable)")
 	flags.StringArrayVar(&k.users, "user-principal", nil, "`PRINCIPAL` that owns the delegation tokens (repeatable)")
 	flags.BoolVar(&k.cluster, "cluster", false, "select the cluster resource")
-	flags.StringVar(&k.pattern, "resource-pattern-type", "", "`TYPE` of the names: literal or prefixed. To list or remove all ACLs that apply to a name, use match")
-	flags.StringArrayVar(&k.allow, "allow-principal", nil, "`PRINCIPAL` that is allowed, for example User:alice (repeatable)")
+	flags.StringVar(&k.pattern, "resource-pattern-type", "",
+		"`TYPE` of the names: literal or prefixed. To list or remove all ACLs that apply to a name, use match")
+	flags.StringArrayVar(&k.allow, "allow-principal", nil,
+		"`PRINCIPAL` that is allowed, for example User:alice (repeatable)")
 	flags.StringArrayVar(&k.deny, "deny-principal", nil, "`PRINCIPAL` that is denied (repeatable)")
-	flags.StringArrayVar(&k.allowHosts, "allow-host", nil, "IP `ADDRESS` or range such as 10.0.0.0/8 for --allow-principal (repeatable; default *)")
-	flags.StringArrayVar(&k.denyHosts, "deny-host", nil, "IP `ADDRESS` or range such as 10.0.0.0/8 for --deny-principal (repeatable; default *)")
+	flags.StringArrayVar(&k.allowHosts, "allow-host", nil,
+		"IP `ADDRESS` or range such as 10.0.0.0/8 for --allow-principal (repeatable; default *)")
+	flags.StringArrayVar(&k.denyHosts, "deny-host", nil,
+		"IP `ADDRESS` or range such as 10.0.0.0/8 for --deny-principal (repeatable; default *)")
 	flags.StringVar(&k.principal, "principal", "", "list or remove both the allow and the deny ACLs of this `PRINCIPAL`")
 	flags.StringSliceVar(&k.operations, "operation", nil, "comma-separated `OPERATIONS`: "+aclWords["operation"])
 	flags.BoolVar(&k.producer, "producer", false, "the operations of a producer: write, describe and create on --topic")
-	flags.BoolVar(&k.consumer, "consumer", false, "the operations of a consumer: read and describe on --topic, and read on --group")
+	flags.BoolVar(&k.consumer, "consumer", false,
+		"the operations of a consumer: read and describe on --topic, and read on --group")
 	flags.BoolVar(&k.idempotent, "idempotent", false, "with --producer: also idempotent-write on the cluster")
 }
 
@@ -112,7 +117,8 @@ func expandACLs[T any](k *kafkaACLFlags, defaults aclFlags, convert func(*aclFla
 		return nil, err
 	}
 	for _, r := range k.resources(defaults.pattern) {
-		combinations := slices.Concat(r.forEach("allow", k.allow, k.allowHosts, defaults), r.forEach("deny", k.deny, k.denyHosts, defaults))
+		combinations := slices.Concat(r.forEach("allow", k.allow, k.allowHosts, defaults),
+			r.forEach("deny", k.deny, k.denyHosts, defaults))
 		if len(combinations) == 0 {
 			combinations = []aclFlags{r}
 		}

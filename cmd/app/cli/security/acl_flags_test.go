@@ -62,11 +62,13 @@ func TestACLHelpListsAllValues(t *testing.T) {
 func TestEntriesAreReadFromFlags(t *testing.T) {
 	a := aclFlags{resource: "cluster", principal: "User:a", operations: []string{"create", "alter"}, permission: "deny"}
 	entries, err := a.entries()
-	if err != nil || len(entries) != 2 || aclText(entries[1]) != "deny User:a from * to alter cluster literal kafka-cluster" {
+	if err != nil || len(entries) != 2 ||
+		aclText(entries[1]) != "deny User:a from * to alter cluster literal kafka-cluster" {
 		t.Errorf("%v %v", entries, err)
 	}
 	filters, err := (&aclFlags{name: "x", pattern: "match"}).filters()
-	if err != nil || len(filters) != 1 || filters[0].GetResourceType() != 1 || filters[0].GetPatternType() != 2 || filters[0].GetOperation() != 1 || filters[0].Principal != nil {
+	if err != nil || len(filters) != 1 || filters[0].GetResourceType() != 1 ||
+		filters[0].GetPatternType() != 2 || filters[0].GetOperation() != 1 || filters[0].Principal != nil {
 		t.Errorf("%v %v", filters, err)
 	}
 }

@@ -48,7 +48,8 @@ func (p *pkiFlags) print(cmd *cobra.Command) (problems bool, err error) {
 	for _, e := range entries {
 		table.Add(e.Name, e.Identity, strings.Join(e.Hosts, " "), e.Issuer, e.Expires.Format(time.DateOnly), e.Problem)
 	}
-	if slices.ContainsFunc(entries, func(e pki.Entry) bool { return e.Issuer != entries[0].Issuer }) { // the CA is being replaced
+	// The CA is being replaced.
+	if slices.ContainsFunc(entries, func(e pki.Entry) bool { return e.Issuer != entries[0].Issuer }) {
 		table.Below = append(table.Below, "issuer")
 	}
 	problems = slices.ContainsFunc(entries, func(e pki.Entry) bool { return e.Problem != "" })
@@ -64,7 +65,8 @@ func (p *pkiFlags) report(cmd *cobra.Command, note string) error {
 
 func pkiError(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
-		return exit.Failed("set --out to the directory that `skiff pki create` wrote; changes also need its ca.key", "%v", err)
+		return exit.Failed("set --out to the directory that `skiff pki create` wrote; changes also need its ca.key",
+			"%v", err)
 	}
 	return exit.Failed("`skiff pki show` lists the existing certificates", "%v", err)
 }
@@ -95,11 +97,13 @@ run the command again: it never changes an existing certificate.`,
 			if len(created) == 0 {
 				return p.report(cmd, "all certificates exist, nothing changed")
 			}
-			return p.report(cmd, fmt.Sprintf("created %s\ngive each node and client its own directory; keep %s off the nodes", strings.Join(created, ", "), p.dir.Path("", pki.CAKeyFile)))
+			return p.report(cmd, fmt.Sprintf("created %s\ngive each node and client its own directory; keep %s off the nodes",
+				strings.Join(created, ", "), p.dir.Path("", pki.CAKeyFile)))
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.Cluster, "name", "", "`NAME` of the cluster; nodes reject certificates with another name (required for a new CA)")
+	f.StringVar(&o.Cluster, "name", "",
+		"`NAME` of the cluster; nodes reject certificates with another name (required for a new CA)")
 	f.StringSliceVar(&controllers, "controllers", nil, "quorum nodes, as `ID@HOST+HOST,...`")
 	f.StringSliceVar(&brokers, "brokers", nil, "brokers, as `ID@HOST+HOST,...`")
 	f.StringSliceVar(&combined, "combined", nil, "containers that have both roles, as `ID@HOST+HOST,...`")
@@ -164,7 +168,8 @@ func (p *pkiFlags) renew() *cobra.Command {
 			if len(renewed) == 0 {
 				return p.report(cmd, "no certificate is due, nothing changed")
 			}
-			return p.report(cmd, "renewed "+strings.Join(renewed, ", ")+"\ninstall the new files; nodes load them without a restart")
+			return p.report(cmd,
+				"renewed "+strings.Join(renewed, ", ")+"\ninstall the new files; nodes load them without a restart")
 		},
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "renew all certificates, even those that do not expire soon")
@@ -194,7 +199,8 @@ directory first.`,
 			if err := p.dir.NewCA(time.Now()); err != nil {
 				return pkiError(err)
 			}
-			return p.report(cmd, "ca.crt contains both CAs; install it on all nodes and clients, and only then run `skiff pki renew --all`")
+			return p.report(cmd,
+				"ca.crt contains both CAs; install it on all nodes and clients, and only then run `skiff pki renew --all`")
 		},
 	}
 	cmd.Flags().BoolVar(&finish, "finish", false, "remove the old CA")

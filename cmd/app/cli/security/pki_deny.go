@@ -49,20 +49,22 @@ active controller; without one, set tls.denied.peers. "skiff pki allow" undoes i
 		if err != nil {
 			return err
 		}
-		return s.Mutate(cmd, flags.dryRun, session.Mutation{Verb: "deny", Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-			resp, err := c.DenyCertificate(ctx, &controllerv1.DenyCertificateRequest{Context: session.RequestContext("DenyCertificate"), Denial: denial, ValidateOnly: dryRun})
-			if err != nil {
-				return session.Outcome{}, err
-			}
-			out := session.Outcome{Items: []session.ItemOutcome{session.Item(denial.GetName(), nil)}, DryRun: resp.GetDryRun()}
-			if status, err := c.ActiveStatus(ctx); err == nil {
-				out.Notes = denialNotes(denial, status)
-			}
-			return out, nil
-		}})
+		return s.Mutate(cmd, flags.dryRun, session.Mutation{Verb: "deny",
+			Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+				resp, err := c.DenyCertificate(ctx, &controllerv1.DenyCertificateRequest{Context: session.RequestContext("DenyCertificate"), Denial: denial, ValidateOnly: dryRun})
+				if err != nil {
+					return session.Outcome{}, err
+				}
+				out := session.Outcome{Items: []session.ItemOutcome{session.Item(denial.GetName(), nil)}, DryRun: resp.GetDryRun()}
+				if status, err := c.ActiveStatus(ctx); err == nil {
+					out.Notes = denialNotes(denial, status)
+				}
+				return out, nil
+			}})
 	}
 	cmd.Flags().StringVar(&flags.cert, "cert", "", "deny the key of the certificate in this PEM `FILE`")
-	cmd.Flags().StringVar(&flags.except, "except", "", "keep the certificate in this PEM `FILE` valid under NAME, and all that are issued after it")
+	cmd.Flags().StringVar(&flags.except, "except", "",
+		"keep the certificate in this PEM `FILE` valid under NAME, and all that are issued after it")
 	cmd.Flags().StringVar(&flags.reason, "reason", "", "`TEXT` that \"skiff pki denied\" shows")
 	return session.DryRunFlag(cmd, &flags.dryRun)
 }
@@ -70,13 +72,15 @@ active controller; without one, set tls.denied.peers. "skiff pki allow" undoes i
 // denialNotes warns of a denial that does more or less than the operator may expect. status is the active controller's.
 func denialNotes(d *metadatav1.DeniedCertificate, status *quorumv1.StatusResponse) (notes []string) {
 	if !status.GetTls().GetRequired() {
-		notes = append(notes, "warning: the quorum port does not require TLS, so the holder can still use it; set controller.tls=required")
+		notes = append(notes,
+			"warning: the quorum port does not require TLS, so the holder can still use it; set controller.tls=required")
 	}
 	if strings.HasPrefix(d.GetName(), "User:") {
 		notes = append(notes, "this denies certificates, not passwords; `skiff user delete` removes a password")
 	}
 	for _, o := range status.GetObservers() {
-		if strings.HasSuffix(d.GetName(), fmt.Sprintf("/%s/%d", principal.Broker, o.GetBrokerId())) && d.GetSuccessorKey() == "" {
+		if strings.HasSuffix(d.GetName(), fmt.Sprintf("/%s/%d", principal.Broker, o.GetBrokerId())) &&
+			d.GetSuccessorKey() == "" {
 			notes = append(notes, fmt.Sprintf("warning: broker %d is registered, and cannot serve with a denied certificate; to undo that, run `skiff pki allow %s`", o.GetBrokerId(), d.GetName()))
 		}
 	}
@@ -92,7 +96,8 @@ func (d denyFlags) denial(args []string) (*metadatav1.DeniedCertificate, error) 
 			return nil, exit.Usage("pass a certificate in PEM format", "%v", err)
 		}
 		if certificate.IsCA {
-			return nil, exit.Usage("replace the CA with `skiff pki new-ca`", "%s is a CA, and denying its key would not deny the certificates that it has issued", d.cert)
+			return nil, exit.Usage("replace the CA with `skiff pki new-ca`",
+				"%s is a CA, and denying its key would not deny the certificates that it has issued", d.cert)
 		}
 		return &metadatav1.DeniedCertificate{Name: principal.KeyFingerprint(certificate), Reason: cmp.Or(d.reason, "key of "+certificate.Subject.String())}, nil
 	}
@@ -129,22 +134,24 @@ To use the name again without its old certificates, issue a new one, and run
 	}
 	s := session.New(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return s.Mutate(cmd, dryRun, session.Mutation{Verb: "allow", Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-			resp, err := c.AllowCertificate(ctx, &controllerv1.AllowCertificateRequest{Context: session.RequestContext("AllowCertificate"), Name: args[0], ValidateOnly: dryRun})
-			out := session.Outcome{DryRun: resp.GetDryRun()}
-			if resp.GetChanged() {
-				out.Items = []session.ItemOutcome{session.Item(args[0], nil)}
-			} else {
-				out.Notes = []string{fmt.Sprintf("%s is not denied; `skiff pki denied` lists the names", human.Printable(args[0]))}
-			}
-			return out, err
-		}})
+		return s.Mutate(cmd, dryRun, session.Mutation{Verb: "allow",
+			Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+				resp, err := c.AllowCertificate(ctx, &controllerv1.AllowCertificateRequest{Context: session.RequestContext("AllowCertificate"), Name: args[0], ValidateOnly: dryRun})
+				out := session.Outcome{DryRun: resp.GetDryRun()}
+				if resp.GetChanged() {
+					out.Items = []session.ItemOutcome{session.Item(args[0], nil)}
+				} else {
+					out.Notes = []string{fmt.Sprintf("%s is not denied; `skiff pki denied` lists the names", human.Printable(args[0]))}
+				}
+				return out, err
+			}})
 	}
 	return session.DryRunFlag(cmd, &dryRun)
 }
 
 var listDenials = session.Query[*controllerv1.ListDeniedCertificatesRequest, *controllerv1.ListDeniedCertificatesResponse]{
-	Verb: "list denied certificates", Send: (*client.Client).ListDeniedCertificates, Decide: controller.ListDeniedCertificates,
+	Verb: "list denied certificates", Send: (*client.Client).ListDeniedCertificates,
+	Decide: controller.ListDeniedCertificates,
 }
 
 // shownDenial is one line of `skiff pki denied`.
@@ -161,7 +168,8 @@ func pkiDenied() *cobra.Command {
 	cmd := &cobra.Command{Use: "denied", Short: "List the denied certificates", Args: session.NoArgs}
 	s := session.New(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		resp, err := listDenials.Run(s, cmd, &controllerv1.ListDeniedCertificatesRequest{Context: session.RequestContext("ListDeniedCertificates")})
+		resp, err := listDenials.Run(s, cmd,
+			&controllerv1.ListDeniedCertificatesRequest{Context: session.RequestContext("ListDeniedCertificates")})
 		if err != nil {
 			return err
 		}

@@ -40,7 +40,8 @@ type quotaTarget struct {
 
 // parseQuotaTarget parses an entity such as "user alice client-id batch". The parts may come in any order.
 func parseQuotaTarget(args []string) (quotaTarget, error) {
-	const fix = "write " + quotaClients + ", user NAME client-id NAME, or one of default-user, default-client-id and default-ip"
+	const fix = "write " + quotaClients +
+		", user NAME client-id NAME, or one of default-user, default-client-id and default-ip"
 	var parts []*metadatav1.QuotaEntity
 	for len(args) > 0 {
 		kind, general := strings.CutPrefix(args[0], "default-")
@@ -114,8 +115,10 @@ func (t quotaTarget) covers(e fsm.QuotaEntity) bool {
 func quotaChange(s *session.Session, verb, what string) *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: verb + " " + quotaClients + " " + what, Short: map[string]string{"set": "Set client quotas", "unset": "Remove client quotas"}[verb],
-		Long: map[string]string{"set": "Set", "unset": "Remove"}[verb] + ` quotas of a user, a client id, both together (user NAME client-id NAME), or an IP address.
+		Use:   verb + " " + quotaClients + " " + what,
+		Short: map[string]string{"set": "Set client quotas", "unset": "Remove client quotas"}[verb],
+		Long: map[string]string{"set": "Set", "unset": "Remove"}[verb] +
+			` quotas of a user, a client id, both together (user NAME client-id NAME), or an IP address.
 default-user, default-client-id and default-ip apply to clients without a quota of their own.
 
 Keys for users and client ids: producer_byte_rate, consumer_byte_rate, request_percentage and
@@ -166,7 +169,8 @@ func quotaChanges(verb string, args []string) (quotaTarget, []*controllerv1.Quot
 		if verb == "set" {
 			value, err := strconv.ParseFloat(text, 64)
 			if !given || key == "" || err != nil {
-				return target, nil, exit.Usage("write KEY=NUMBER, for example controller_mutation_rate=10", "invalid quota %q", word)
+				return target, nil, exit.Usage("write KEY=NUMBER, for example controller_mutation_rate=10",
+					"invalid quota %q", word)
 			}
 			change.Value = proto.Float64(value)
 		}
@@ -190,16 +194,18 @@ func noteUnset(s *session.Session, cmd *cobra.Command, target quotaTarget) error
 }
 
 func alterQuotas(entity fsm.QuotaEntity, changes []*controllerv1.QuotaChange) session.Mutation {
-	return session.Mutation{Verb: "change quotas", Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-		resp, err := c.AlterClientQuotas(ctx, &controllerv1.AlterClientQuotasRequest{
-			Context: session.RequestContext("AlterClientQuotas"), ValidateOnly: dryRun, Entries: []*controllerv1.AlterQuotas{{Entity: entity.Proto(), Changes: changes}},
-		})
-		out := session.Outcome{DryRun: resp.GetDryRun()}
-		for _, r := range resp.GetEntries() {
-			out.Items = append(out.Items, quotaItem(entity, r.GetError()))
-		}
-		return out, err
-	}}
+	return session.Mutation{Verb: "change quotas",
+		Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+			resp, err := c.AlterClientQuotas(ctx, &controllerv1.AlterClientQuotasRequest{
+				Context: session.RequestContext("AlterClientQuotas"), ValidateOnly: dryRun,
+				Entries: []*controllerv1.AlterQuotas{{Entity: entity.Proto(), Changes: changes}},
+			})
+			out := session.Outcome{DryRun: resp.GetDryRun()}
+			for _, r := range resp.GetEntries() {
+				out.Items = append(out.Items, quotaItem(entity, r.GetError()))
+			}
+			return out, err
+		}}
 }
 
 // quotaItem converts the controller's result for one entity, and adds a next step to errors.

@@ -37,7 +37,8 @@ func securityReview(s *session.Session) *cobra.Command {
 	var before session.Moment
 	var reset, yes bool
 	cmd := &cobra.Command{
-		Use: "review", Short: "List ACLs, passwords and tokens with their origin, or remove the old ones", Args: session.NoArgs,
+		Use: "review", Short: "List ACLs, passwords and tokens with their origin, or remove the old ones",
+		Args: session.NoArgs,
 		Long: `List every ACL, SCRAM credential and delegation token with the time, principal and address of the
 request that created it.
 
@@ -50,7 +51,8 @@ It also lists the denied certificates, and warns of removed nodes whose certific
 		Example: "  skiff security review\n  skiff security review --before 2026-01-31T15:04:05Z --reset",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if reset && before == "" {
-				return exit.Usage("pass the time at which the cluster was secured, or 0s to remove everything", "--reset needs --before")
+				return exit.Usage("pass the time at which the cluster was secured, or 0s to remove everything",
+					"--reset needs --before")
 			}
 			found, err := findGrants(s, cmd, before)
 			if err != nil {
@@ -60,14 +62,17 @@ It also lists the denied certificates, and warns of removed nodes whose certific
 				return cmp.Or(printGrants(s, cmd, found), warnOfRemovedNodes(s, cmd, found.image))
 			}
 			if !yes {
-				if err := session.Confirm(cmd, fmt.Sprintf("remove %d ACLs, %d credentials and %d tokens?", len(found.ACLs), len(found.Credentials), len(found.Tokens))); err != nil {
+				if err := session.Confirm(cmd, fmt.Sprintf("remove %d ACLs, %d credentials and %d tokens?",
+					len(found.ACLs), len(found.Credentials), len(found.Tokens))); err != nil {
 					return err
 				}
 			}
-			return advice.WithFix(s.Mutate(cmd, false, session.Mutation{Verb: "reset", Send: found.remove}), "repeat the command to remove the rest")
+			return advice.WithFix(s.Mutate(cmd, false, session.Mutation{Verb: "reset", Send: found.remove}),
+				"repeat the command to remove the rest")
 		},
 	}
-	cmd.Flags().Var(&before, "before", "select only what already existed at this `MOMENT`: a metadata offset, a time, or a duration such as 15m")
+	cmd.Flags().Var(&before,
+		"before", "select only what already existed at this `MOMENT`: a metadata offset, a time, or a duration such as 15m")
 	cmd.Flags().BoolVar(&reset, "reset", false, "remove what --before selects, including deny ACLs")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt (there is no prompt if stdin is not a terminal)")
 	return cmd
@@ -121,7 +126,9 @@ func printGrants(s *session.Session, cmd *cobra.Command, g grants) error {
 func (g grants) remove(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
 	var deletions []*controllerv1.AlterScramCredentialsRequest
 	for _, credential := range g.Credentials {
-		deletions = append(deletions, &controllerv1.AlterScramCredentialsRequest{Deletions: []*controllerv1.ScramDeletion{{Name: credential.User, Mechanism: int32(credential.Mechanism)}}})
+		deletions = append(deletions, &controllerv1.AlterScramCredentialsRequest{
+			Deletions: []*controllerv1.ScramDeletion{{Name: credential.User, Mechanism: int32(credential.Mechanism)}},
+		})
 	}
 	out, err := AlterScram(ctx, c, deletions, dryRun)
 	if err != nil {
@@ -192,7 +199,8 @@ func warnOfRemovedNodes(s *session.Session, cmd *cobra.Command, img *fsm.Image) 
 				fix = fmt.Sprintf("run `skiff pki deny %s`", node)
 			}
 			if _, denied := img.Denial(node.String()); !denied {
-				cmd.PrintErrf("warning: %s %d was removed, but its name is not denied; %s\n", node.Role, node.ID, human.Printable(fix))
+				cmd.PrintErrf("warning: %s %d was removed, but its name is not denied; %s\n",
+					node.Role, node.ID, human.Printable(fix))
 			}
 		}
 		return nil
@@ -210,7 +218,8 @@ func removedNodes(img *fsm.Image, history inspect.Events) (nodes []principal.Nod
 		for _, c := range e.GetChanges() {
 			id, err := strconv.ParseInt(c.GetSubject(), 10, 32)
 			node := principal.Node{Role: principal.Broker, ID: int32(id)}
-			if _, registered := img.Broker(node.ID); err == nil && c.GetKind() == "broker" && !registered && !slices.Contains(nodes, node) {
+			_, registered := img.Broker(node.ID)
+			if err == nil && c.GetKind() == "broker" && !registered && !slices.Contains(nodes, node) {
 				nodes = append(nodes, node)
 			}
 		}

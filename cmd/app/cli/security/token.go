@@ -40,8 +40,10 @@ type shownToken struct {
 
 func shown(t *metadatav1.DelegationToken) shownToken {
 	return shownToken{
-		ID: t.GetTokenId(), Owner: t.GetOwner(), Requester: t.GetRequester(), Renewers: append([]string{}, t.GetRenewers()...),
-		Issued: instantText(t.GetIssueTimeMs()), Expires: instantText(t.GetExpiryTimeMs()), AtMost: instantText(t.GetMaxTimeMs()),
+		ID: t.GetTokenId(), Owner: t.GetOwner(), Requester: t.GetRequester(),
+		Renewers: append([]string{}, t.GetRenewers()...),
+		Issued:   instantText(t.GetIssueTimeMs()),
+		Expires:  instantText(t.GetExpiryTimeMs()), AtMost: instantText(t.GetMaxTimeMs()),
 	}
 }
 
@@ -60,7 +62,8 @@ func tokenList(s *session.Session) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "List delegation tokens; secrets are not shown", Args: session.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			resp, err := listTokens.Run(s, cmd, &controllerv1.ListDelegationTokensRequest{Context: session.RequestContext("ListDelegationTokens"), Owners: owners})
+			resp, err := listTokens.Run(s, cmd,
+				&controllerv1.ListDelegationTokensRequest{Context: session.RequestContext("ListDelegationTokens"), Owners: owners})
 			if err != nil {
 				return err
 			}
@@ -92,11 +95,12 @@ func tokenCreate(s *session.Session) *cobra.Command {
 			}
 			req := &controllerv1.CreateDelegationTokenRequest{Owner: owner, Renewers: renewers, MaxLifetimeMs: lifetime.Milliseconds(), ValidateOnly: dryRun}
 			if dryRun {
-				return s.Mutate(cmd, dryRun, session.Mutation{Verb: "create a delegation token", Send: func(ctx context.Context, c *client.Client, _ bool) (session.Outcome, error) {
-					req.Context = session.RequestContext("CreateDelegationToken")
-					resp, err := c.CreateDelegationToken(ctx, req)
-					return session.Outcome{Items: []session.ItemOutcome{session.Item("token of "+owner, nil)}, DryRun: resp.GetDryRun()}, err
-				}})
+				return s.Mutate(cmd, dryRun, session.Mutation{Verb: "create a delegation token",
+					Send: func(ctx context.Context, c *client.Client, _ bool) (session.Outcome, error) {
+						req.Context = session.RequestContext("CreateDelegationToken")
+						resp, err := c.CreateDelegationToken(ctx, req)
+						return session.Outcome{Items: []session.ItemOutcome{session.Item("token of "+owner, nil)}, DryRun: resp.GetDryRun()}, err
+					}})
 			}
 			return s.WithQuorum(cmd, "create a delegation token", func(ctx context.Context, c *client.Client) error {
 				req.Context = session.RequestContext("CreateDelegationToken")
@@ -117,7 +121,8 @@ func tokenCreate(s *session.Session) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&owner, "owner", "", "principal that owns the token, for example User:alice (required)")
 	cmd.Flags().StringSliceVar(&renewers, "renewer", nil, "another principal that may renew the token (repeatable)")
-	cmd.Flags().DurationVar(&lifetime, "max-lifetime", 0, "maximum lifetime, including renewals (default: delegation.token.max.lifetime.ms)")
+	cmd.Flags().DurationVar(&lifetime, "max-lifetime", 0,
+		"maximum lifetime, including renewals (default: delegation.token.max.lifetime.ms)")
 	return session.DryRunFlag(cmd, &dryRun)
 }
 
@@ -136,15 +141,18 @@ func tokenRenew(s *session.Session) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "renew ID", Short: "Extend the validity of a delegation token", Args: session.OneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return s.Mutate(cmd, dryRun, session.Mutation{Verb: "renew a delegation token", Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-				resp, err := c.RenewDelegationToken(ctx, &controllerv1.RenewDelegationTokenRequest{
-					Context: session.RequestContext("RenewDelegationToken"), TokenId: args[0], RenewPeriodMs: period.Milliseconds(), ValidateOnly: dryRun,
-				})
-				return expiryOutcome(args[0], resp.GetExpiryTimeMs(), resp.GetDryRun()), err
-			}})
+			return s.Mutate(cmd, dryRun, session.Mutation{Verb: "renew a delegation token",
+				Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+					resp, err := c.RenewDelegationToken(ctx, &controllerv1.RenewDelegationTokenRequest{
+						Context: session.RequestContext("RenewDelegationToken"), TokenId: args[0],
+						RenewPeriodMs: period.Milliseconds(), ValidateOnly: dryRun,
+					})
+					return expiryOutcome(args[0], resp.GetExpiryTimeMs(), resp.GetDryRun()), err
+				}})
 		},
 	}
-	cmd.Flags().DurationVar(&period, "for", 0, "how long the token stays valid from now (default: delegation.token.expiry.time.ms)")
+	cmd.Flags().DurationVar(&period, "for", 0,
+		"how long the token stays valid from now (default: delegation.token.expiry.time.ms)")
 	return session.DryRunFlag(cmd, &dryRun)
 }
 
@@ -160,12 +168,14 @@ func tokenExpire(s *session.Session) *cobra.Command {
 			if period == 0 {
 				period = -1 // a negative period expires the token immediately
 			}
-			return s.Mutate(cmd, dryRun, session.Mutation{Verb: "expire a delegation token", Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
-				resp, err := c.ExpireDelegationToken(ctx, &controllerv1.ExpireDelegationTokenRequest{
-					Context: session.RequestContext("ExpireDelegationToken"), TokenId: args[0], ExpiryPeriodMs: period, ValidateOnly: dryRun,
-				})
-				return expiryOutcome(args[0], resp.GetExpiryTimeMs(), resp.GetDryRun()), err
-			}})
+			return s.Mutate(cmd, dryRun, session.Mutation{Verb: "expire a delegation token",
+				Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
+					resp, err := c.ExpireDelegationToken(ctx, &controllerv1.ExpireDelegationTokenRequest{
+						Context: session.RequestContext("ExpireDelegationToken"),
+						TokenId: args[0], ExpiryPeriodMs: period, ValidateOnly: dryRun,
+					})
+					return expiryOutcome(args[0], resp.GetExpiryTimeMs(), resp.GetDryRun()), err
+				}})
 		},
 	}
 	cmd.Flags().DurationVar(&in, "in", 0, "delay until the token expires (default: expire it now)")

@@ -82,7 +82,8 @@ func AlterScram(ctx context.Context, c session.SecurityClient, requests []*contr
 		}
 		for _, r := range resp.GetResults() {
 			if r.GetError().GetCode() != controllerv1.ErrorCode_ERROR_CODE_RESOURCE_NOT_FOUND {
-				out.Items = append(out.Items, session.Item(fsm.ScramID{User: r.GetName(), Mechanism: mechanismOf(req)}.String(), r.GetError()))
+				out.Items = append(out.Items,
+					session.Item(fsm.ScramID{User: r.GetName(), Mechanism: mechanismOf(req)}.String(), r.GetError()))
 			}
 		}
 	}
@@ -109,9 +110,12 @@ var listScram = session.Query[*controllerv1.ListScramCredentialsRequest, *contro
 
 func userList(s *session.Session) *cobra.Command {
 	return s.AsOfFlag(&cobra.Command{
-		Use: "list [USER...]", Aliases: []string{"describe"}, Short: "List users and their SCRAM mechanisms", Args: cobra.ArbitraryArgs,
+		Use: "list [USER...]", Aliases: []string{"describe"},
+		Short: "List users and their SCRAM mechanisms", Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			resp, err := listScram.RunAnywhere(s, cmd, &controllerv1.ListScramCredentialsRequest{Context: session.RequestContext("ListScramCredentials"), Names: args}, session.ViaBroker.ListScramCredentials)
+			resp, err := listScram.RunAnywhere(s, cmd, &controllerv1.ListScramCredentialsRequest{
+				Context: session.RequestContext("ListScramCredentials"), Names: args,
+			}, session.ViaBroker.ListScramCredentials)
 			if err != nil {
 				return err
 			}
@@ -184,7 +188,8 @@ func readPassword(r io.Reader) (string, error) {
 func userSet(s *session.Session) *cobra.Command {
 	mechanism, iterations, dryRun := BothMechanisms, int32(ScramIterations), false
 	cmd := &cobra.Command{
-		Use: "set USER", Aliases: []string{"create", "add", "alter"}, Short: "Create a user or change a password, which is read from standard input", Args: session.OneArg,
+		Use: "set USER", Aliases: []string{"create", "add", "alter"},
+		Short: "Create a user or change a password, which is read from standard input", Args: session.OneArg,
 		Example: "  skiff user set alice <password-file",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			password, err := readPassword(cmd.InOrStdin())
@@ -199,9 +204,10 @@ func userSet(s *session.Session) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return s.MutateSecurity(cmd, dryRun, "set the password", func(ctx context.Context, c session.SecurityClient) (session.Outcome, error) {
-				return AlterScram(ctx, c, requests, dryRun)
-			})
+			return s.MutateSecurity(cmd, dryRun,
+				"set the password", func(ctx context.Context, c session.SecurityClient) (session.Outcome, error) {
+					return AlterScram(ctx, c, requests, dryRun)
+				})
 		},
 	}
 	cmd.Flags().Var(&mechanism, "mechanism", "SCRAM-SHA-256, SCRAM-SHA-512 or both")
@@ -212,19 +218,21 @@ func userSet(s *session.Session) *cobra.Command {
 func userDelete(s *session.Session) *cobra.Command {
 	mechanism, dryRun := BothMechanisms, false
 	cmd := &cobra.Command{
-		Use: "delete USER", Aliases: []string{"remove"}, Short: "Delete a user's password; the user's ACLs and delegation tokens remain", Args: session.OneArg,
+		Use: "delete USER", Aliases: []string{"remove"},
+		Short: "Delete a user's password; the user's ACLs and delegation tokens remain", Args: session.OneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return s.MutateSecurity(cmd, dryRun, "delete SCRAM credentials", func(ctx context.Context, c session.SecurityClient) (session.Outcome, error) {
-				var requests []*controllerv1.AlterScramCredentialsRequest
-				for _, m := range mechanism.selected() {
-					requests = append(requests, &controllerv1.AlterScramCredentialsRequest{Deletions: []*controllerv1.ScramDeletion{{Name: args[0], Mechanism: int32(m)}}})
-				}
-				out, err := AlterScram(ctx, c, requests, dryRun)
-				if err == nil && len(out.Items) == 0 {
-					err = exit.Failed("`skiff user list` shows the existing credentials", "user %q has no such credential", args[0])
-				}
-				return out, err
-			})
+			return s.MutateSecurity(cmd, dryRun,
+				"delete SCRAM credentials", func(ctx context.Context, c session.SecurityClient) (session.Outcome, error) {
+					var requests []*controllerv1.AlterScramCredentialsRequest
+					for _, m := range mechanism.selected() {
+						requests = append(requests, &controllerv1.AlterScramCredentialsRequest{Deletions: []*controllerv1.ScramDeletion{{Name: args[0], Mechanism: int32(m)}}})
+					}
+					out, err := AlterScram(ctx, c, requests, dryRun)
+					if err == nil && len(out.Items) == 0 {
+						err = exit.Failed("`skiff user list` shows the existing credentials", "user %q has no such credential", args[0])
+					}
+					return out, err
+				})
 		},
 	}
 	cmd.Flags().Var(&mechanism, "mechanism", "SCRAM-SHA-256, SCRAM-SHA-512 or both")

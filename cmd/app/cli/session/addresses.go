@@ -37,7 +37,8 @@ func containerAddresses() (Addresses, error) {
 }
 
 // errNoCluster is returned when no flag, variable or default directory identifies a cluster.
-var errNoCluster = exit.Usage("pass --controllers (or set SKIFF_CONTROLLERS), --bootstrap-server, --data (or set SKIFF_DATA), --config or --profile", "no cluster was specified, and %s contains no local cluster", DataDefault())
+var errNoCluster = exit.Usage("pass --controllers (or set SKIFF_CONTROLLERS), --bootstrap-server, --data (or set SKIFF_DATA), --config or --profile",
+	"no cluster was specified, and %s contains no local cluster", DataDefault())
 
 // Addresses holds the endpoints of a cluster. Either list may be empty.
 type Addresses struct {
@@ -71,7 +72,8 @@ func (s *Session) Find() (Addresses, error) {
 		return Addresses{}, errNoCluster
 	}
 	if errors.Is(err, os.ErrNotExist) {
-		return Addresses{}, exit.Usage("start one with `skiff up --data DIRECTORY`, or pass another directory", "there is no cluster in %s", s.Data)
+		return Addresses{}, exit.Usage("start one with `skiff up --data DIRECTORY`, or pass another directory",
+			"there is no cluster in %s", s.Data)
 	}
 	return Addresses{}, err
 }
@@ -106,7 +108,8 @@ func (s *Session) fromConfig() (Addresses, error) {
 		if servers := values.BootstrapServers(); len(servers) > 0 {
 			return Addresses{Controllers: servers}, nil
 		}
-		return Addresses{}, exit.Usage("add it, or use --controllers", "%s has no controller.quorum.bootstrap.servers", s.Config)
+		return Addresses{}, exit.Usage("add it, or use --controllers", "%s has no controller.quorum.bootstrap.servers",
+			s.Config)
 	}
 	return Addresses{}, first
 }

@@ -68,7 +68,8 @@ func AtLeastOneArg(cmd *cobra.Command, args []string) error {
 // NonEmptyArgs rejects empty arguments, which usually come from unset shell variables.
 func NonEmptyArgs(cmd *cobra.Command, args []string) error {
 	if i := slices.Index(args, ""); i >= 0 {
-		return exit.Usage("is a shell variable unset? See "+cmd.CommandPath()+" --help", "argument %d of %s is empty", i+1, cmd.CommandPath())
+		return exit.Usage("is a shell variable unset? See "+cmd.CommandPath()+" --help", "argument %d of %s is empty",
+			i+1, cmd.CommandPath())
 	}
 	return nil
 }

@@ -89,6 +89,7 @@ func (r Query[Q, A]) Run(s *Session, cmd *cobra.Command, req Q) (resp A, err err
 
 // MissingAsOf returns the error for a topic that did not exist at the time of --as-of.
 func MissingAsOf(img *fsm.Image, topic string) *exit.Error {
-	return exit.Failed("`skiff history "+topic+"` shows when the topic existed; pass one of its offsets or times to --as-of",
+	return exit.Failed("`skiff history "+topic+
+		"` shows when the topic existed; pass one of its offsets or times to --as-of",
 		"topic %s did not exist at that time (metadata offset %d)", topic, img.AppliedOffset())
 }

@@ -123,7 +123,8 @@ func (s *Session) ClusterConfig() (cfg inspect.Config, _ error) {
 	if cfg, err = s.ClientConfig(); err != nil {
 		return cfg, err
 	}
-	cfg.Controllers, cfg.Brokers, cfg.ClientAddresses = found.Controllers, found.Brokers, slices.Concat(found.Brokers, found.tlsBrokers)
+	cfg.Controllers, cfg.Brokers, cfg.ClientAddresses = found.Controllers, found.Brokers, slices.Concat(found.Brokers,
+		found.tlsBrokers)
 	if cfg.Credentials.Protocol == "SSL" && len(found.tlsBrokers) > 0 {
 		cfg.Brokers = found.tlsBrokers
 	}

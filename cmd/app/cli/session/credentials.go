@@ -21,7 +21,8 @@ import (
 
 // CommandConfigFlag adds --command-config.
 func (s *Session) CommandConfigFlag(flags *pflag.FlagSet) {
-	flags.StringVar(&s.CommandConfig, "command-config", os.Getenv("SKIFF_COMMAND_CONFIG"), "`FILE` with Kafka's client keys for TLS and SASL (env SKIFF_COMMAND_CONFIG)")
+	flags.StringVar(&s.CommandConfig, "command-config", os.Getenv("SKIFF_COMMAND_CONFIG"),
+		"`FILE` with Kafka's client keys for TLS and SASL (env SKIFF_COMMAND_CONFIG)")
 }
 
 // credentials reads the security settings. Order of precedence: --command-config, the profile or else

@@ -17,14 +17,17 @@ func TestDryRunShowsValuesBeforeAndAfter(t *testing.T) {
 		Values: []*controllerv1.DryRunValue{{Name: "retention.ms of topic orders", Before: "1000", After: "2000"}},
 	}}
 	want := []string{"value", "retention.ms of topic orders: 1000 -> 2000"}
-	if lines := dryRunTable(out).Lines; !slices.ContainsFunc(lines, func(line []string) bool { return slices.Equal(line, want) }) {
+	lines := dryRunTable(out).Lines
+	if !slices.ContainsFunc(lines, func(line []string) bool { return slices.Equal(line, want) }) {
 		t.Errorf("%q is not in %q", want, lines)
 	}
 }
 
 func TestDryRunNamesOnlyWhatChangesInAPartition(t *testing.T) {
 	stable := &controllerv1.DryRunState{Leader: 1, Replicas: []int32{1, 2}, Isr: []int32{1, 2}, Racks: 2}
-	moving := &controllerv1.DryRunState{Leader: 1, Replicas: []int32{1, 3, 2}, Isr: []int32{1, 2}, Adding: []int32{3}, Removing: []int32{2}, Racks: 2}
+	moving := &controllerv1.DryRunState{
+		Leader: 1, Replicas: []int32{1, 3, 2}, Isr: []int32{1, 2}, Adding: []int32{3}, Removing: []int32{2}, Racks: 2,
+	}
 	for want, change := range map[string]*controllerv1.DryRunPartition{
 		"replicas 1,2 -> 1,3,2, adding none -> 3, removing none -> 2": {Before: stable, After: moving},
 		"created with leader 1, replicas 1,2, isr 1,2, 2 racks":       {After: stable},

@@ -16,12 +16,18 @@ func TestRefusalsNameTheNextStep(t *testing.T) {
 		refused ItemOutcome
 		fix     string
 	}{
-		{"elect --preferred", Item("orders-0", refusal(controllerv1.ErrorCode_ERROR_CODE_PREFERRED_LEADER_NOT_AVAILABLE)), "skiff explain"},
-		{"elect --unclean", Item("orders-0", refusal(controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE)), "skiff explain"},
-		{"elect with a live leader", Item("orders-0", refusal(controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED)), "skiff topic describe"},
-		{"feature upgrade x=9", Item("feature x", refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION)), "skiff feature list"},
-		{"topic create a/b", Item("topic a/b", refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_TOPIC_EXCEPTION)), "another name"},
-		{"topic alter orders --partitions 1", Item("topic orders", refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_PARTITIONS)), "skiff topic describe"},
+		{"elect --preferred", Item("orders-0",
+			refusal(controllerv1.ErrorCode_ERROR_CODE_PREFERRED_LEADER_NOT_AVAILABLE)), "skiff explain"},
+		{"elect --unclean", Item("orders-0",
+			refusal(controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE)), "skiff explain"},
+		{"elect with a live leader", Item("orders-0",
+			refusal(controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED)), "skiff topic describe"},
+		{"feature upgrade x=9", Item("feature x",
+			refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION)), "skiff feature list"},
+		{"topic create a/b", Item("topic a/b",
+			refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_TOPIC_EXCEPTION)), "another name"},
+		{"topic alter orders --partitions 1", Item("topic orders",
+			refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_PARTITIONS)), "skiff topic describe"},
 	} {
 		if !strings.Contains(c.refused.Fix, c.fix) {
 			t.Errorf("%s: the next step is %q, want %q in it", c.asked, c.refused.Fix, c.fix)

@@ -23,7 +23,8 @@ const ProfileVariable = "SKIFF_PROFILE"
 
 // readingVerbs are the commands that do not print their profile. A new command prints it until it is listed here.
 var readingVerbs = []string{
-	"awaiting", "bundle", "console", "consume", "denied", "describe", "diff", "doctor", "explain", "get", "hanging", "history", "list", "plan", "review", "status", "wait",
+	"awaiting", "bundle", "console", "consume", "denied", "describe", "diff", "doctor",
+	"explain", "get", "hanging", "history", "list", "plan", "review", "status", "wait",
 }
 
 // profileChoice is the profile of a command.
@@ -37,7 +38,8 @@ type profileChoice struct {
 
 // profileFlag adds --profile to a command and its subcommands.
 func (s *Session) profileFlag(cmd *cobra.Command) {
-	cmd.PersistentFlags().StringVar(&s.profile, "profile", "", "use the addresses and the client file of the profile with this `NAME` (env SKIFF_PROFILE)")
+	cmd.PersistentFlags().StringVar(&s.profile, "profile", "",
+		"use the addresses and the client file of the profile with this `NAME` (env SKIFF_PROFILE)")
 	cobra.CheckErr(cmd.RegisterFlagCompletionFunc("profile", CompleteProfile)) // fails only if the flag does not exist
 }
 
@@ -84,7 +86,8 @@ func (s *Session) chooseProfile(cmd *cobra.Command) (profileChoice, error) {
 	case nodes != "":
 		return unusedProfile(fromEnv, nodes+" names the nodes"), nil
 	case fromEnv != "" && ClusterVariable() != "":
-		return profileChoice{}, exit.Usage("unset one of them, or pass --profile", "both %s and %s name a cluster", ProfileVariable, ClusterVariable())
+		return profileChoice{}, exit.Usage("unset one of them, or pass --profile", "both %s and %s name a cluster",
+			ProfileVariable, ClusterVariable())
 	case fromEnv != "":
 		return readProfile(fromEnv)
 	case ClusterVariable() != "":
@@ -121,7 +124,8 @@ func unusedProfile(name, reason string) profileChoice {
 func (s *Session) applyProfile(cmd *cobra.Command, choice profileChoice) (notes []string) {
 	if !cmd.Flags().Changed("command-config") {
 		if s.CommandConfig != "" && s.CommandConfig != choice.CommandConfig {
-			notes = append(notes, "warning: profile "+choice.name+" ignores SKIFF_COMMAND_CONFIG; pass --command-config to use that file")
+			notes = append(notes,
+				"warning: profile "+choice.name+" ignores SKIFF_COMMAND_CONFIG; pass --command-config to use that file")
 		}
 		s.CommandConfig = choice.CommandConfig
 	}
@@ -134,7 +138,8 @@ func (s *Session) applyProfile(cmd *cobra.Command, choice profileChoice) (notes 
 
 // changesByFlag reports whether a flag makes a reading command change something.
 func changesByFlag(cmd *cobra.Command) bool {
-	return cmd.Name() == "review" && cmd.Flags().Changed("reset") || cmd.Name() == "consume" && cmd.Flags().Changed("group")
+	return cmd.Name() == "review" && cmd.Flags().Changed("reset") ||
+		cmd.Name() == "consume" && cmd.Flags().Changed("group")
 }
 
 // nodesFlag returns the flag with which the command names its own nodes, or "". They may belong to any cluster.

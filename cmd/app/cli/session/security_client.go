@@ -71,8 +71,10 @@ func (b ViaBroker) CreateAcls(ctx context.Context, in *controllerv1.CreateAclsRe
 	req := kmsg.NewPtrCreateACLsRequest()
 	for _, e := range in.GetEntries() {
 		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
-			ResourceType: kmsg.ACLResourceType(e.GetResourceType()), ResourceName: e.GetResourceName(), ResourcePatternType: kmsg.ACLResourcePatternType(e.GetPatternType()),
-			Principal: e.GetPrincipal(), Host: e.GetHost(), Operation: kmsg.ACLOperation(e.GetOperation()), PermissionType: kmsg.ACLPermissionType(e.GetPermission()),
+			ResourceType: kmsg.ACLResourceType(e.GetResourceType()), ResourceName: e.GetResourceName(),
+			ResourcePatternType: kmsg.ACLResourcePatternType(e.GetPatternType()),
+			Principal:           e.GetPrincipal(), Host: e.GetHost(), Operation: kmsg.ACLOperation(e.GetOperation()),
+			PermissionType: kmsg.ACLPermissionType(e.GetPermission()),
 		})
 	}
 	resp, err := req.RequestWith(ctx, b.Client)
@@ -94,8 +96,10 @@ func (b ViaBroker) DeleteAcls(ctx context.Context, in *controllerv1.DeleteAclsRe
 	req := kmsg.NewPtrDeleteACLsRequest()
 	for _, f := range in.GetFilters() {
 		req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
-			ResourceType: kmsg.ACLResourceType(f.GetResourceType()), ResourceName: f.ResourceName, ResourcePatternType: kmsg.ACLResourcePatternType(f.GetPatternType()),
-			Principal: f.Principal, Host: f.Host, Operation: kmsg.ACLOperation(f.GetOperation()), PermissionType: kmsg.ACLPermissionType(f.GetPermission()),
+			ResourceType: kmsg.ACLResourceType(f.GetResourceType()), ResourceName: f.ResourceName,
+			ResourcePatternType: kmsg.ACLResourcePatternType(f.GetPatternType()),
+			Principal:           f.Principal, Host: f.Host, Operation: kmsg.ACLOperation(f.GetOperation()),
+			PermissionType: kmsg.ACLPermissionType(f.GetPermission()),
 		})
 	}
 	resp, err := req.RequestWith(ctx, b.Client)
@@ -124,8 +128,10 @@ func (b ViaBroker) DeleteAcls(ctx context.Context, in *controllerv1.DeleteAclsRe
 func (b ViaBroker) ListAcls(ctx context.Context, in *controllerv1.ListAclsRequest) (*controllerv1.ListAclsResponse, error) {
 	f := in.GetFilter()
 	req := &kmsg.DescribeACLsRequest{
-		ResourceType: kmsg.ACLResourceType(f.GetResourceType()), ResourceName: f.ResourceName, ResourcePatternType: kmsg.ACLResourcePatternType(f.GetPatternType()),
-		Principal: f.Principal, Host: f.Host, Operation: kmsg.ACLOperation(f.GetOperation()), PermissionType: kmsg.ACLPermissionType(f.GetPermission()),
+		ResourceType: kmsg.ACLResourceType(f.GetResourceType()), ResourceName: f.ResourceName,
+		ResourcePatternType: kmsg.ACLResourcePatternType(f.GetPatternType()),
+		Principal:           f.Principal, Host: f.Host, Operation: kmsg.ACLOperation(f.GetOperation()),
+		PermissionType: kmsg.ACLPermissionType(f.GetPermission()),
 	}
 	resp, err := req.RequestWith(ctx, b.Client)
 	if err != nil {
@@ -147,11 +153,13 @@ func (b ViaBroker) ListAcls(ctx context.Context, in *controllerv1.ListAclsReques
 func (b ViaBroker) AlterScramCredentials(ctx context.Context, in *controllerv1.AlterScramCredentialsRequest) (*controllerv1.AlterScramCredentialsResponse, error) {
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	for _, d := range in.GetDeletions() {
-		req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: d.GetName(), Mechanism: int8(d.GetMechanism())})
+		req.Deletions = append(req.Deletions,
+			kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: d.GetName(), Mechanism: int8(d.GetMechanism())})
 	}
 	for _, u := range in.GetUpsertions() {
 		req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
-			Name: u.GetName(), Mechanism: int8(u.GetMechanism()), Iterations: u.GetIterations(), Salt: u.GetSalt(), SaltedPassword: u.GetSaltedPassword(),
+			Name: u.GetName(), Mechanism: int8(u.GetMechanism()), Iterations: u.GetIterations(),
+			Salt: u.GetSalt(), SaltedPassword: u.GetSaltedPassword(),
 		})
 	}
 	resp, err := req.RequestWith(ctx, b.Client)
@@ -160,7 +168,8 @@ func (b ViaBroker) AlterScramCredentials(ctx context.Context, in *controllerv1.A
 	}
 	out := &controllerv1.AlterScramCredentialsResponse{}
 	for _, r := range resp.Results {
-		out.Results = append(out.Results, &controllerv1.ScramResult{Name: r.User, Error: ItemError(r.ErrorCode, r.ErrorMessage)})
+		out.Results = append(out.Results,
+			&controllerv1.ScramResult{Name: r.User, Error: ItemError(r.ErrorCode, r.ErrorMessage)})
 	}
 	return out, nil
 }
@@ -181,7 +190,8 @@ func (b ViaBroker) ListScramCredentials(ctx context.Context, in *controllerv1.Li
 			return nil, kerr.ErrorForCode(r.ErrorCode)
 		}
 		for _, c := range r.CredentialInfos {
-			out.Credentials = append(out.Credentials, &controllerv1.ScramCredentialInfo{Name: r.User, Mechanism: int32(c.Mechanism), Iterations: c.Iterations})
+			out.Credentials = append(out.Credentials,
+				&controllerv1.ScramCredentialInfo{Name: r.User, Mechanism: int32(c.Mechanism), Iterations: c.Iterations})
 		}
 	}
 	return out, kerr.ErrorForCode(resp.ErrorCode)

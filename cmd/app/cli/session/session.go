@@ -1,5 +1,5 @@
-// Package session is what all commands share. A [Session] holds the shared flags, finds the cluster and its credentials,
-// and sends requests. A [Mutation] is a change with its dry run. The package also checks arguments.
+// Package session is what all commands share. A [Session] holds the shared flags, finds the cluster and its
+// credentials, and sends requests. A [Mutation] is a change with its dry run. The package also checks arguments.
 package session
 
 import (
@@ -45,7 +45,8 @@ func New(cmd *cobra.Command) *Session {
 	s := &Session{Format: output.Table, Stderr: io.Discard}
 	flags := cmd.PersistentFlags()
 	flags.StringSliceVar(&s.Bootstrap, "bootstrap-server", nil, "addresses of brokers, as `host:port,...`")
-	flags.StringSliceVar(&s.Controllers, "controllers", nil, "addresses of quorum nodes, as `host:port,...` (env SKIFF_CONTROLLERS)")
+	flags.StringSliceVar(&s.Controllers, "controllers", nil,
+		"addresses of quorum nodes, as `host:port,...` (env SKIFF_CONTROLLERS)")
 	flags.StringVar(&s.Data, "data", DataDefault(), "`DIRECTORY` of a local cluster started by skiff up (env SKIFF_DATA)")
 	flags.StringVarP(&s.Config, "config", "c", "", "read the quorum's addresses from a node's configuration `FILE`")
 	s.CommandConfigFlag(flags)

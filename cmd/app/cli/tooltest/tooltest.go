@@ -15,7 +15,8 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/profile"
 )
 
-// Isolate keeps the developer's profiles, clusters and terminal away from this process and its children. Call it in TestMain.
+// Isolate keeps the developer's profiles, clusters and terminal away from this process and its children.
+// Call it in TestMain.
 func Isolate() error {
 	// Not even root can create this directory, so a test that needs profiles must set its own file.
 	err := os.Setenv(profile.FileVariable, "/proc/skiff-test/profiles.yaml")

@@ -34,15 +34,16 @@ learner. It becomes a voter once it has caught up and every healthy voter can re
 
 // ReplaceCommand returns `skiff quorum replace`.
 func ReplaceCommand(s *session.Session) *cobra.Command {
-	return voterCommand(s, &quorumv1.ChangeQuorumRequest{Change: quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE}, &cobra.Command{
-		Use: "replace ID[@HOST:PORT]", Short: "Replace a quorum node by a running, empty node with the same id",
-		Long: `Replace a quorum node, for example after its disk was lost. First start a node with the same node.id
+	return voterCommand(s,
+		&quorumv1.ChangeQuorumRequest{Change: quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE}, &cobra.Command{
+			Use: "replace ID[@HOST:PORT]", Short: "Replace a quorum node by a running, empty node with the same id",
+			Long: `Replace a quorum node, for example after its disk was lost. First start a node with the same node.id
 and an empty data directory. Pass its address if it differs from the old one.
 
 The old node may be running or not. It is removed only when the new one is ready to vote. To cancel a
 replacement, repeat the command with the old node's address.`,
-		Example: "  skiff quorum replace 103\n  skiff quorum replace 103@c4.example:9093 --dry-run",
-	})
+			Example: "  skiff quorum replace 103\n  skiff quorum replace 103@c4.example:9093 --dry-run",
+		})
 }
 
 // RemoveCommand returns `skiff quorum remove`.
@@ -64,7 +65,8 @@ func voterCommand(s *session.Session, req *quorumv1.ChangeQuorumRequest, cmd *co
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show the steps and the resulting voters, and change nothing")
 	keepCertificate := false
 	if req.GetChange() != quorumv1.QuorumChange_QUORUM_CHANGE_ADD {
-		cmd.Flags().BoolVar(&keepCertificate, "keep-certificate", false, "do not deny the old node's certificate after the change")
+		cmd.Flags().BoolVar(&keepCertificate, "keep-certificate", false,
+			"do not deny the old node's certificate after the change")
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !parseVoterArg(args[0], req) {

@@ -41,7 +41,8 @@ func ApplyCommand(s *session.Session) *cobra.Command {
 	a := &applying{session: s, actions: []applyAction{}}
 	var voters string
 	cmd := &cobra.Command{
-		Use: "apply --voters ID@HOST:PORT,...", Short: "Make the listed nodes the voters, and initialise them if all are new", Args: session.NoArgs,
+		Use:   "apply --voters ID@HOST:PORT,...",
+		Short: "Make the listed nodes the voters, and initialise them if all are new", Args: session.NoArgs,
 		Long: `Make the listed nodes the voters of the quorum. Run it after every deployment.
 
 If all nodes are empty, it creates a cluster, as init does. Otherwise it adds the new nodes and replaces
@@ -62,11 +63,14 @@ repeat, and must be repeated if it was interrupted.`,
 		},
 	}
 	cmd.Flags().StringVar(&voters, "voters", "", "all quorum nodes, as `ID@HOST:PORT,...` (required)")
-	cmd.Flags().StringVar(&a.clusterID, "cluster-id", "", "cluster `ID` to create or to expect (default: a random id for a new cluster)")
+	cmd.Flags().StringVar(&a.clusterID, "cluster-id", "",
+		"cluster `ID` to create or to expect (default: a random id for a new cluster)")
 	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "check and list the changes, and change nothing")
 	cmd.Flags().BoolVar(&a.acceptNoMargin, "accept-no-margin", false, acceptNoMarginHelp)
-	cmd.Flags().BoolVar(&a.newCluster, "new-cluster", false, "initialise empty nodes even if nodes of an earlier cluster are connecting to them")
-	cmd.Flags().BoolVar(&a.noInit, "no-init", false, "fail instead of creating a cluster if all nodes are empty; use it once the cluster exists")
+	cmd.Flags().BoolVar(&a.newCluster, "new-cluster", false,
+		"initialise empty nodes even if nodes of an earlier cluster are connecting to them")
+	cmd.Flags().BoolVar(&a.noInit, "no-init", false,
+		"fail instead of creating a cluster if all nodes are empty; use it once the cluster exists")
 	return cmd
 }
 
@@ -97,7 +101,8 @@ func (a *applying) run(cmd *cobra.Command) (err error) {
 // addresses returns the addresses of --voters and of an explicitly named quorum. A local cluster in the default
 // directory does not count, because its voters would all be removed.
 func (a *applying) addresses() (list []string, err error) {
-	if len(a.session.Controllers) > 0 || a.session.Config != "" || a.session.DataGiven() || os.Getenv("SKIFF_CONTROLLERS") != "" {
+	if len(a.session.Controllers) > 0 || a.session.Config != "" ||
+		a.session.DataGiven() || os.Getenv("SKIFF_CONTROLLERS") != "" {
 		found, err := a.session.Find()
 		if err != nil {
 			return nil, err
@@ -119,7 +124,8 @@ func (a *applying) awaitNodes(ctx context.Context) (running bool, err error) {
 	defer progress.Clear()
 	for reported := ""; ; {
 		asking, cancel := context.WithTimeout(ctx, nodeTimeout)
-		running, silent, err := classifyNodes(inspect.FetchNodeStatuses(asking, a.client.QuorumStatus, a.session.Controllers), a.clusterID)
+		running, silent, err := classifyNodes(inspect.FetchNodeStatuses(asking, a.client.QuorumStatus, a.session.Controllers),
+			a.clusterID)
 		cancel()
 		if err != nil || running || len(silent) == 0 {
 			return running, err
@@ -130,7 +136,8 @@ func (a *applying) awaitNodes(ctx context.Context) (running bool, err error) {
 			progress.Update(output.Task{Name: "starting", Done: total - int64(len(silent)), Total: total, Unit: "nodes", Detail: "waiting for " + waiting})
 		}
 		if !awaitNextPoll(ctx) {
-			return false, exit.Failed("start the nodes and repeat the command", "no response from %s; nothing was changed", reported)
+			return false, exit.Failed("start the nodes and repeat the command",
+				"no response from %s; nothing was changed", reported)
 		}
 	}
 }
@@ -199,7 +206,8 @@ func (a *applying) change(ctx context.Context) error {
 	}
 	for _, m := range unlistedMembers(current.GetMembers(), a.voters) {
 		removal := &quorumChange{session: a.session, client: a.client, req: &quorumv1.ChangeQuorumRequest{
-			Change: quorumv1.QuorumChange_QUORUM_CHANGE_REMOVE, NodeId: m.GetNodeId(), Address: m.GetAddress(), AcceptNoMargin: a.acceptNoMargin, DryRun: true,
+			Change: quorumv1.QuorumChange_QUORUM_CHANGE_REMOVE, NodeId: m.GetNodeId(),
+			Address: m.GetAddress(), AcceptNoMargin: a.acceptNoMargin, DryRun: true,
 		}}
 		if a.dryRun {
 			if err := planned.remove(ctx, removal); err != nil {
@@ -221,7 +229,8 @@ func (a *applying) checkListed(ctx context.Context, members []*quorumv1.Member) 
 		votesHere := false
 		for _, m := range members {
 			if m.GetNodeId() == v.NodeID && !m.GetLeaving() {
-				req.Change, votesHere = quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE, m.GetWaiting() == "" && m.GetAddress() == v.Address
+				req.Change, votesHere = quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE, m.GetWaiting() == "" &&
+					m.GetAddress() == v.Address
 			}
 		}
 		if !a.responds(ctx, v) {
@@ -261,7 +270,8 @@ func (a *applying) awaitStart(ctx context.Context, v bootstrap.Voter) error {
 			return nil
 		}
 	}
-	return exit.Failed("start the node and repeat the command", "node %d does not respond at %s; nothing was changed", v.NodeID, v.Address)
+	return exit.Failed("start the node and repeat the command", "node %d does not respond at %s; nothing was changed",
+		v.NodeID, v.Address)
 }
 
 // execute runs changes side by side and waits for all of them.

@@ -24,7 +24,8 @@ type applyForecast struct {
 func newApplyForecast(current *quorumv1.Membership) *applyForecast {
 	p := &applyForecast{}
 	for _, m := range current.GetMembers() {
-		member := membership.Member{ID: memberID(m.GetNodeId(), m.GetDirectoryId()), Role: membership.Learner, Leaving: m.GetLeaving(), Healthy: m.GetHealthy()}
+		member := membership.Member{ID: memberID(m.GetNodeId(),
+			m.GetDirectoryId()), Role: membership.Learner, Leaving: m.GetLeaving(), Healthy: m.GetHealthy()}
 		if m.GetRole() == quorumv1.MemberRole_MEMBER_ROLE_VOTER {
 			member.Role = membership.Voter
 		}
@@ -45,7 +46,8 @@ func (p *applyForecast) add(changes []*quorumChange) error {
 		id := memberID(c.req.GetNodeId(), c.resp.GetDirectoryId())
 		_, known := p.state.Target(id.NodeID)
 		if !known && p.state.Count(func(m membership.Member) bool { return !m.Leaving }) >= controller.MaxVoters {
-			return c.refusal(fmt.Errorf("the quorum would exceed its limit of %d voters; change fewer nodes at once", controller.MaxVoters))
+			return c.refusal(fmt.Errorf("the quorum would exceed its limit of %d voters; change fewer nodes at once",
+				controller.MaxVoters))
 		}
 		p.drop(id.NodeID)
 		p.state.Members = append(p.state.Members, membership.Member{ID: id, Role: membership.Voter, Healthy: true})

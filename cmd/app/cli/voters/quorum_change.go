@@ -155,8 +155,9 @@ type voterChangeResult struct {
 
 func (q *quorumChange) print(w io.Writer) error {
 	value := voterChangeResult{
-		NodeID: q.req.GetNodeId(), Directory: inspect.DirectoryText(q.resp.GetDirectoryId()), Changed: q.resp.GetChanged() && !q.req.GetDryRun(),
-		Before: inspect.VoterSetOf(q.resp.GetNow()), After: inspect.VoterSetOf(q.resp.GetAfter()),
+		NodeID: q.req.GetNodeId(), Directory: inspect.DirectoryText(q.resp.GetDirectoryId()),
+		Changed: q.resp.GetChanged() && !q.req.GetDryRun(),
+		Before:  inspect.VoterSetOf(q.resp.GetNow()), After: inspect.VoterSetOf(q.resp.GetAfter()),
 	}
 	if q.req.GetDryRun() {
 		value.Steps = slices.Clone(q.resp.GetSteps())
@@ -223,15 +224,17 @@ type oldCertificate struct {
 // findOldCertificate derives the old node's name from the certificate of the active controller. It returns nil for an
 // addition, and for a quorum without TLS.
 func (q *quorumChange) findOldCertificate(ctx context.Context) *oldCertificate {
-	if store, err := q.session.QuorumTLS(); err != nil || store == nil || q.req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_ADD {
+	store, err := q.session.QuorumTLS()
+	if err != nil || store == nil || q.req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_ADD {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, q.session.Timeout)
 	defer cancel()
 	nodes := security.ControllerNames(ctx, q.client)
 	old := &oldCertificate{
-		shared:  slices.ContainsFunc(nodes, func(n principal.Node) bool { return n.Role == principal.Broker }),
-		command: access.DenyCommand(security.ClusterOf(nodes), q.req.GetNodeId(), q.req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE),
+		shared: slices.ContainsFunc(nodes, func(n principal.Node) bool { return n.Role == principal.Broker }),
+		command: access.DenyCommand(security.ClusterOf(nodes), q.req.GetNodeId(),
+			q.req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE),
 	}
 	if len(nodes) > 0 {
 		old.name = principal.Node{Cluster: nodes[0].Cluster, Role: principal.Controller, ID: q.req.GetNodeId()}.String()
@@ -250,8 +253,8 @@ func printDenyCommand(w io.Writer, id int32, command string) {
 	fmt.Fprintf(w, "an old certificate of node %d can read all credentials until it is denied; if no process needs it, run `%s`\n", id, human.Printable(command))
 }
 
-// AdviseDenials prints the commands that deny the nodes that a restore or a recovery has left behind. It denies nothing,
-// because such nodes often return with an empty disk.
+// AdviseDenials prints the commands that deny the nodes that a restore or a recovery has left behind. It denies
+// nothing, because such nodes often return with an empty disk.
 func AdviseDenials(ctx context.Context, s *session.Session, w io.Writer, former []int32, voters []bootstrap.Voter) {
 	if store, err := s.QuorumTLS(); err != nil || store == nil || len(former) == 0 {
 		return
@@ -263,12 +266,13 @@ func AdviseDenials(ctx context.Context, s *session.Session, w io.Writer, former 
 		cluster = security.ClusterOf(doctor.NodeNames(status))
 	}
 	for _, id := range former {
-		printDenyCommand(w, id, access.DenyCommand(cluster, id, slices.ContainsFunc(voters, func(v bootstrap.Voter) bool { return v.NodeID == id })))
+		printDenyCommand(w, id,
+			access.DenyCommand(cluster, id, slices.ContainsFunc(voters, func(v bootstrap.Voter) bool { return v.NodeID == id })))
 	}
 }
 
-// denyOldCertificate denies the certificate of the node that has left, or prints the command if it cannot know that this
-// is safe. The change itself is done, so a failure is only a warning.
+// denyOldCertificate denies the certificate of the node that has left, or prints the command if it cannot know that
+// this is safe. The change itself is done, so a failure is only a warning.
 func (q *quorumChange) denyOldCertificate(ctx context.Context) {
 	old := q.findOldCertificate(ctx)
 	switch {
@@ -276,7 +280,8 @@ func (q *quorumChange) denyOldCertificate(ctx context.Context) {
 		q.adviseDenial(old)
 		return
 	case q.req.GetDryRun():
-		fmt.Fprintf(q.session.Stderr, "the change would deny the old certificates of %s; --keep-certificate prevents that\n", human.Printable(old.name))
+		fmt.Fprintf(q.session.Stderr, "the change would deny the old certificates of %s; --keep-certificate prevents that\n",
+			human.Printable(old.name))
 		return
 	}
 	q.awaitExit(ctx)
@@ -284,10 +289,12 @@ func (q *quorumChange) denyOldCertificate(ctx context.Context) {
 	defer cancel()
 	denial, summary, err := q.denialOf(ctx, old.name)
 	if err == nil {
-		_, err = q.client.DenyCertificate(ctx, &controllerv1.DenyCertificateRequest{Context: session.RequestContext("DenyCertificate"), Denial: denial})
+		_, err = q.client.DenyCertificate(ctx,
+			&controllerv1.DenyCertificateRequest{Context: session.RequestContext("DenyCertificate"), Denial: denial})
 	}
 	if err != nil {
-		fmt.Fprintf(q.session.Stderr, "warning: cannot deny %s: %s\n", human.Printable(old.name), human.Printable(client.Reason(err)))
+		fmt.Fprintf(q.session.Stderr, "warning: cannot deny %s: %s\n",
+			human.Printable(old.name), human.Printable(client.Reason(err)))
 		q.adviseDenial(old)
 		return
 	}

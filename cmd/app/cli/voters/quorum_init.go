@@ -70,12 +70,13 @@ for 3 seconds.`,
 	cmd.Flags().StringVar(&voters, "voters", "", "all quorum nodes, as `ID@HOST:PORT,...` (required)")
 	cmd.Flags().StringVar(&opts.ClusterID, "cluster-id", "", "cluster `ID` (default: a random id)")
 	cmd.Flags().Int32Var(&opts.Level, "level", 0, "start at this `LEVEL` of skiff.version, so that older brokers can join (default: the highest that all voters support)")
-	cmd.Flags().BoolVar(&opts.NewCluster, "new-cluster", false, "initialise the nodes even if nodes of an earlier cluster are connecting to them")
+	cmd.Flags().BoolVar(&opts.NewCluster, "new-cluster", false,
+		"initialise the nodes even if nodes of an earlier cluster are connecting to them")
 	return cmd
 }
 
-// awaitController waits until a new quorum has an active controller and all its nodes are ready, so that the next command
-// finds a healthy quorum. The init itself is done, so a timeout is only a warning.
+// awaitController waits until a new quorum has an active controller and all its nodes are ready, so that the next
+// command finds a healthy quorum. The init itself is done, so a timeout is only a warning.
 func awaitController(ctx context.Context, s *session.Session, voters []bootstrap.Voter) {
 	var addresses []string
 	for _, v := range voters {
@@ -87,11 +88,13 @@ func awaitController(ctx context.Context, s *session.Session, voters []bootstrap
 		err = AwaitServing(ctx, c, addresses)
 	}
 	if err != nil {
-		fmt.Fprintf(s.Stderr, "warning: the quorum is initialised, but not ready yet (%s); run `skiff doctor`\n", client.Reason(err))
+		fmt.Fprintf(s.Stderr, "warning: the quorum is initialised, but not ready yet (%s); run `skiff doctor`\n",
+			client.Reason(err))
 	}
 }
 
-// AwaitServing waits until a controller is active and all nodes are ready. If ctx ends first, it returns what is missing.
+// AwaitServing waits until a controller is active and all nodes are ready.
+// If ctx ends first, it returns what is missing.
 func AwaitServing(ctx context.Context, c *client.Client, addresses []string) error {
 	for {
 		if err := checkServing(ctx, c, addresses); err == nil || !awaitNextPoll(ctx) {
@@ -132,7 +135,8 @@ func ParseVoters(text string) ([]bootstrap.Voter, error) {
 			_, _, err = net.SplitHostPort(address)
 		}
 		if !found || err != nil || n < 0 {
-			return nil, exit.Usage("write --voters 101@host1:9093,102@host2:9093,103@host3:9093", "voter %q is not ID@HOST:PORT", item)
+			return nil, exit.Usage("write --voters 101@host1:9093,102@host2:9093,103@host3:9093",
+				"voter %q is not ID@HOST:PORT", item)
 		}
 		voters = append(voters, bootstrap.Voter{NodeID: int32(n), Address: address})
 	}
@@ -142,7 +146,8 @@ func ParseVoters(text string) ([]bootstrap.Voter, error) {
 // Init initialises a quorum and converts errors to exit errors.
 func Init(ctx context.Context, s *session.Session, voters []bootstrap.Voter, opts bootstrap.Options) (result bootstrap.Result, err error) {
 	if _, err := fsm.ParseUUID(opts.ClusterID); err != nil && opts.ClusterID != "" {
-		return result, exit.Usage("pass 22 characters of base64, as `kafka-storage.sh random-uuid` prints them, or leave the flag out", "invalid --cluster-id %q: %v", opts.ClusterID, err)
+		return result, exit.Usage("pass 22 characters of base64, as `kafka-storage.sh random-uuid` prints them, or leave the flag out",
+			"invalid --cluster-id %q: %v", opts.ClusterID, err)
 	}
 	if opts.TLS, err = s.QuorumTLS(); err != nil {
 		return result, err
@@ -159,5 +164,6 @@ func Init(ctx context.Context, s *session.Session, voters []bootstrap.Voter, opt
 	case errors.Is(err, bootstrap.ErrVoters):
 		return result, &exit.Error{Code: exit.CodeUsage, Cause: err.Error(), Fix: "list each voter once, with a unique id and address", Err: err}
 	}
-	return result, &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("init: %v", err), Fix: "start the nodes and repeat the command; it resumes", Err: err}
+	return result, &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("init: %v",
+		err), Fix: "start the nodes and repeat the command; it resumes", Err: err}
 }

@@ -60,12 +60,14 @@ func setAddress(s *session.Session, cmd *cobra.Command, moved bootstrap.Voter, d
 	found, err := c.QuorumStatus(ctx, moved.Address)
 	switch {
 	case err != nil:
-		return exit.Failed("start the node at that address first", "no quorum node responds at %s: %s", moved.Address, client.Reason(err))
+		return exit.Failed("start the node at that address first", "no quorum node responds at %s: %s",
+			moved.Address, client.Reason(err))
 	case found.GetNodeId() != moved.NodeID:
 		return &exit.Error{Code: exit.CodeRefused, Fix: "correct the id or the address",
 			Cause: fmt.Sprintf("%s is node %d, not node %d", moved.Address, found.GetNodeId(), moved.NodeID)}
 	case found.GetState() != quorumv1.NodeState_NODE_STATE_FORMATTED:
-		return &exit.Error{Code: exit.CodeRefused, Fix: fmt.Sprintf("mount its volume, or run `skiff quorum replace %d@%s`", moved.NodeID, moved.Address),
+		return &exit.Error{Code: exit.CodeRefused,
+			Fix:   fmt.Sprintf("mount its volume, or run `skiff quorum replace %d@%s`", moved.NodeID, moved.Address),
 			Cause: fmt.Sprintf("node %d at %s has an empty directory", moved.NodeID, moved.Address)}
 	}
 	targets := slices.Clone(controllers)
@@ -87,7 +89,8 @@ func announce(ctx context.Context, c *client.Client, targets []string, request *
 			asking, cancel := context.WithTimeout(ctx, nodeTimeout)
 			defer cancel()
 			node, err := c.QuorumStatus(asking, target)
-			if err != nil || node.GetNodeId() == request.GetNodeId() || node.GetState() != quorumv1.NodeState_NODE_STATE_FORMATTED {
+			if err != nil || node.GetNodeId() == request.GetNodeId() ||
+				node.GetState() != quorumv1.NodeState_NODE_STATE_FORMATTED {
 				return // old addresses are expected to fail
 			}
 			resp, err := c.Announce(ctx, target, request)
@@ -108,7 +111,8 @@ func announce(ctx context.Context, c *client.Client, targets []string, request *
 
 func printAnnounced(s *session.Session, cmd *cobra.Command, request *quorumv1.AnnounceRequest, results []*announcedTo) error {
 	if len(results) == 0 {
-		return exit.Failed("pass the current addresses of the other nodes with --controllers", "no quorum node other than %d responds", request.GetNodeId())
+		return exit.Failed("pass the current addresses of the other nodes with --controllers",
+			"no quorum node other than %d responds", request.GetNodeId())
 	}
 	table := output.Rows{Head: []string{"on node", "previous address", "changed", "error"}, Below: []string{"error"}}
 	for _, r := range results {
@@ -118,7 +122,8 @@ func printAnnounced(s *session.Session, cmd *cobra.Command, request *quorumv1.An
 		return err
 	}
 	if i := slices.IndexFunc(results, func(r *announcedTo) bool { return r.Error != "" }); i >= 0 {
-		return exit.Failed("correct the cause and repeat the command", "node %d did not accept the address: %s", results[i].NodeID, results[i].Error)
+		return exit.Failed("correct the cause and repeat the command", "node %d did not accept the address: %s",
+			results[i].NodeID, results[i].Error)
 	}
 	if request.GetDryRun() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "dry run: nothing was changed")

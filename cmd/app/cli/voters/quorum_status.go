@@ -35,7 +35,8 @@ func StatusCommand(s *session.Session) *cobra.Command {
 				fmt.Fprintln(cmd.ErrOrStderr(), status.Tolerance)
 			}
 			if status.Unconfirmed() {
-				fmt.Fprintln(cmd.ErrOrStderr(), "the restore is not confirmed: only configs can be changed until you run `skiff quorum confirm`")
+				fmt.Fprintln(cmd.ErrOrStderr(),
+					"the restore is not confirmed: only configs can be changed until you run `skiff quorum confirm`")
 			}
 			return status.Err()
 		},
@@ -44,8 +45,12 @@ func StatusCommand(s *session.Session) *cobra.Command {
 
 func quorumTable(s doctor.Quorum) output.Rows {
 	table := output.Rows{
-		Head: []string{"id", "address", "role", "state", "term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "active", "behind", "heard", "build", "trouble"},
-		Wide: []string{"term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "build"}, Below: []string{"trouble"},
+		Head: []string{
+			"id", "address", "role", "state", "term", "log", "commit", "applied",
+			"metadata offset", "epoch", "digest", "active", "behind", "heard", "build", "trouble",
+		},
+		Wide:  []string{"term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "build"},
+		Below: []string{"trouble"},
 		Spill: []string{"address"},
 	}
 	builds := map[string]bool{}
@@ -63,7 +68,8 @@ func quorumTable(s doctor.Quorum) output.Rows {
 		if n.LastHeardMs != nil {
 			heard = (time.Duration(*n.LastHeardMs) * time.Millisecond).Round(100 * time.Millisecond).String()
 		}
-		table.Add(id, n.Address, n.Role, n.State, n.Term, n.LastLogIndex, n.CommitIndex, n.AppliedIndex, n.MetadataOffset, n.Epoch, session.ShortDigest(n.Digest), n.Active,
+		table.Add(id, n.Address, n.Role, n.State, n.Term, n.LastLogIndex, n.CommitIndex,
+			n.AppliedIndex, n.MetadataOffset, n.Epoch, session.ShortDigest(n.Digest), n.Active,
 			behind, heard, n.Build, s.TroubleOf(n))
 	}
 	if len(builds) > 1 { // an upgrade is in progress

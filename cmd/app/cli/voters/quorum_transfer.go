@@ -71,7 +71,8 @@ func transferLeadership(ctx context.Context, s *session.Session, to int32, dryRu
 	status := inspect.FetchQuorum(ctx, c, controllers)
 	at := slices.IndexFunc(status.Nodes, func(n inspect.Node) bool { return n.State == "Leader" })
 	if at < 0 {
-		return transferResult{}, exit.Failed("skiff quorum status", "none of the quorum nodes at %s is the leader", strings.Join(controllers, ", "))
+		return transferResult{}, exit.Failed("skiff quorum status", "none of the quorum nodes at %s is the leader",
+			strings.Join(controllers, ", "))
 	}
 	value := transferResult{From: status.Nodes[at].ID, To: to}
 	switch {

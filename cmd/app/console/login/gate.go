@@ -75,7 +75,8 @@ func (cfg Config) Check() error {
 	}
 	for _, host := range cfg.Hosts {
 		if host == "" || strings.ContainsAny(host, ":/* ") {
-			return exit.Usage("write a name such as console.example.com", "--allowed-host %q is not a host name without scheme, port and wildcard", host)
+			return exit.Usage("write a name such as console.example.com",
+				"--allowed-host %q is not a host name without scheme, port and wildcard", host)
 		}
 	}
 	return cfg.Users.Check()
@@ -209,17 +210,19 @@ func checkOrigin(r *http.Request) error {
 			return nil
 		}
 	default:
-		if r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document" {
+		if r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" &&
+			r.Header.Get("Sec-Fetch-Dest") == "document" {
 			return nil
 		}
 	}
 	return errOtherSite
 }
 
-// localPath returns next if it is a path on this server, or else "/". Browsers read a backslash as a slash and drop tabs,
-// so /\example.com would lead to another site.
+// localPath returns next if it is a path on this server, or else "/". Browsers read a backslash as a slash and drop
+// tabs, so /\example.com would lead to another site.
 func localPath(next string) string {
-	if !strings.HasPrefix(next, "/") || strings.HasPrefix(next, "//") || strings.ContainsFunc(next, func(c rune) bool { return c <= ' ' || c > '~' || c == '\\' }) {
+	if !strings.HasPrefix(next, "/") || strings.HasPrefix(next, "//") ||
+		strings.ContainsFunc(next, func(c rune) bool { return c <= ' ' || c > '~' || c == '\\' }) {
 		return "/"
 	}
 	return next
@@ -286,8 +289,8 @@ func (g *Gate) sessionOf(r *http.Request) *session {
 // cookieName contains the port, because the consoles of one host would otherwise overwrite each other's cookie.
 func cookieName(r *http.Request) string { return "skiff_session" + (&url.URL{Host: r.Host}).Port() }
 
-// cookie returns the session cookie for the response to a form. SameSite is Lax, so that a link from a chat opens its page.
-// The form's Origin shows whether a proxy has ended TLS.
+// cookie returns the session cookie for the response to a form. SameSite is Lax, so that a link from a chat opens its
+// page. The form's Origin shows whether a proxy has ended TLS.
 func cookie(r *http.Request, token string, seconds int) *http.Cookie {
 	return &http.Cookie{
 		Name: cookieName(r), Value: token, Path: "/", MaxAge: seconds, HttpOnly: true, SameSite: http.SameSiteLaxMode,

@@ -129,7 +129,9 @@ func TestWithoutALoginOnlyThisMachineIsServed(t *testing.T) {
 	for _, host := range []string{"localhost", "LOCALHOST.:1", "127.0.0.1:9600", "[::1]:9600"} {
 		f.expect(200, `page for ""`, "GET /", "Host: "+host)
 	}
-	for _, host := range []string{"", "evil.example:9600", "localhost.evil.example", "127.0.0.1.evil.example", "0.0.0.0:9600", "10.0.0.1"} {
+	for _, host := range []string{
+		"", "evil.example:9600", "localhost.evil.example", "127.0.0.1.evil.example", "0.0.0.0:9600", "10.0.0.1",
+	} {
 		f.expect(403, "serves only localhost", "GET /", "Host: "+host)
 		f.expect(200, "ok", "GET /healthz", "Host: "+host)
 	}
@@ -165,20 +167,25 @@ func TestNoPageIsServedBeforeTheLogin(t *testing.T) {
 	for _, path := range []string{"/", "/events", "/healthz/../topics", "/login/", "//assets/a", "/logout"} {
 		f.expect(401, "Basic realm", "GET "+path, "Cookie: skiff_session9600=guess")
 	}
-	if w := f.send("GET /", "Accept: text/html", "HX-Request: true", "Referer: http://localhost:9600/"); w.Code != 401 || w.Header().Get("WWW-Authenticate") != "" {
+	w := f.send("GET /", "Accept: text/html", "HX-Request: true", "Referer: http://localhost:9600/")
+	if w.Code != 401 || w.Header().Get("WWW-Authenticate") != "" {
 		t.Errorf("the refresh of an open page: %d %v", w.Code, w.Header())
 	}
-	for _, wrong := range []string{"admin:", "admin:wrong", "Admin:" + adminPassword, ":" + adminPassword, "admin:" + adminPassword + " ", "a\nb:c"} {
+	for _, wrong := range []string{
+		"admin:", "admin:wrong", "Admin:" + adminPassword, ":" + adminPassword, "admin:" + adminPassword + " ", "a\nb:c",
+	} {
 		f.expect(401, "is wrong", "GET /", "Basic: "+wrong)
 	}
 	f.expect(400, "too large", "POST /login", form(Admin, strings.Repeat("x", formBytesMax)))
-	f.expect(401, "is wrong", "POST /login?name=admin&password="+url.QueryEscape(adminPassword), "Body: ") // addresses end up in logs
+	// addresses end up in logs
+	f.expect(401, "is wrong", "POST /login?name=admin&password="+url.QueryEscape(adminPassword), "Body: ")
 
 	basic := "Basic: admin:" + adminPassword
 	f.expect(200, `page for "admin"`, "GET /", basic, "Host: Console.example", "From: 10.0.0.2")
 	f.expect(200, `page for "admin"`, "GET /", basic, "Host: 10.0.0.1:9600")
 	f.expect(403, "--allowed-host", "GET /", basic, "Host: evil.example")
-	if log := f.logged(); strings.Count(log, " login: user=admin address=10.0.0.2:40000") != 1 || strings.Count(log, " login: ") != 1 ||
+	log := f.logged()
+	if strings.Count(log, " login: user=admin address=10.0.0.2:40000") != 1 || strings.Count(log, " login: ") != 1 ||
 		!strings.Contains(log, "login failed: user=admin") || strings.Contains(log, "horse") {
 		t.Errorf("the log:\n%s", log)
 	}
@@ -187,8 +194,12 @@ func TestNoPageIsServedBeforeTheLogin(t *testing.T) {
 func TestLoginRedirectsOnlyWithinTheConsole(t *testing.T) {
 	f := newFixture(t, Config{Users: Users{Password: adminPassword}})
 	session := f.mustLogIn(Admin, adminPassword)
-	f.expect(303, "Location:[/groups/a%2Fb?at=3]", "POST /login", form(Admin, adminPassword)+"&next="+url.QueryEscape("/groups/a%2Fb?at=3"))
-	for _, next := range []string{"", "https://evil.example", "//evil.example", `/\evil.example`, "/\t/evil.example", `/a/../\evil.example`, "javascript:1", "/a\r\nX: y"} {
+	f.expect(303, "Location:[/groups/a%2Fb?at=3]",
+		"POST /login", form(Admin, adminPassword)+"&next="+url.QueryEscape("/groups/a%2Fb?at=3"))
+	for _, next := range []string{
+		"", "https://evil.example", "//evil.example", `/\evil.example`,
+		"/\t/evil.example", `/a/../\evil.example`, "javascript:1", "/a\r\nX: y",
+	} {
 		f.expect(303, "Location:[/]", "GET /login?next="+url.QueryEscape(next), session)
 		w := f.send("POST /login", form(Admin, adminPassword)+"&next="+url.QueryEscape(next))
 		if to := w.Header().Get("Location"); to != "/" {
@@ -201,7 +212,8 @@ func TestCookieIsHiddenFromScriptsAndOtherSites(t *testing.T) {
 	f := newFixture(t, Config{Users: Users{Password: adminPassword}})
 	f.expect(303, "Path=/; Max-Age=43200; HttpOnly; SameSite=Lax", "POST /login", form(Admin, adminPassword))
 	f.expect(303, "HttpOnly; Secure; SameSite=Lax", "POST https://localhost:9600/login", form(Admin, adminPassword))
-	f.expect(303, "HttpOnly; Secure; SameSite=Lax", "POST /login", form(Admin, adminPassword), "Origin: https://localhost:9600")
+	f.expect(303, "HttpOnly; Secure; SameSite=Lax", "POST /login",
+		form(Admin, adminPassword), "Origin: https://localhost:9600")
 }
 
 func TestUnsafeSettingsAreRefused(t *testing.T) {
@@ -216,7 +228,8 @@ func TestUnsafeSettingsAreRefused(t *testing.T) {
 		"repeats the user":   {Users: Users{File: writeFile(t, t.TempDir(), "users", line(t, "ann", "a"), line(t, "ann", "b"))}},
 		"--command-config":   {Users: Users{File: writeFile(t, t.TempDir(), "users", line(t, "ann", "a")+":none.properties")}},
 	} {
-		if _, err := New(cfg, Site{}); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+		_, err := New(cfg, Site{})
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

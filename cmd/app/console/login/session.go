@@ -175,7 +175,8 @@ func (s *session) watch(ctx context.Context) error {
 		switch {
 		case err == nil:
 			checked = time.Now()
-		case errors.Is(err, inspect.ErrWrongPassword), errors.Is(err, inspect.ErrMayNotDescribe), time.Since(checked) >= uncheckedMax:
+		case errors.Is(err, inspect.ErrWrongPassword),
+			errors.Is(err, inspect.ErrMayNotDescribe), time.Since(checked) >= uncheckedMax:
 			return err
 		}
 	}

@@ -35,7 +35,8 @@ func TestSessionsEndWithTheirStreams(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, Config{Users: Users{Password: adminPassword}})
-		leaving, idle, busy := f.mustLogIn(Admin, adminPassword), f.mustLogIn(Admin, adminPassword), f.mustLogIn(Admin, adminPassword)
+		leaving, idle, busy := f.mustLogIn(Admin, adminPassword), f.mustLogIn(Admin,
+			adminPassword), f.mustLogIn(Admin, adminPassword)
 		leavingOpen, busyOpen := f.stream(leaving), f.stream(busy)
 		f.expect(303, "Max-Age=0", "POST /logout", leaving)
 		f.expect(401, "log in", "GET /", leaving)
@@ -69,7 +70,8 @@ func TestSessionsAreBounded(t *testing.T) {
 			open("mallory", i+1)
 		}
 		if ann.ended() != nil || first.ended() == nil || len(all.byToken) > sessionsPerUserMax+2 {
-			t.Errorf("after many logins of one user: ann %v, the first %v, %d sessions", ann.ended(), first.ended(), len(all.byToken))
+			t.Errorf("after many logins of one user: ann %v, the first %v, %d sessions",
+				ann.ended(), first.ended(), len(all.byToken))
 		}
 		for i := range 2 * sessionsMax {
 			open(fmt.Sprint("user", i), 0)
@@ -105,7 +107,8 @@ func TestFailedLoginsAreLimited(t *testing.T) {
 		f.expect(429, "try again in 7 s", "POST /login", form(Admin, adminPassword), "From: [2001:db8::1]")
 		f.expect(200, "page", "GET /", session, "From: [2001:db8::1]")
 		// Of three addresses, at least one shares no bucket with the blocked one.
-		if f.send("GET /", right, "From: 10.0.0.1").Code != 200 && f.send("GET /", right, "From: 10.0.0.2").Code != 200 && f.send("GET /", right, "From: 10.0.0.3").Code != 200 {
+		if f.send("GET /", right, "From: 10.0.0.1").Code != 200 &&
+			f.send("GET /", right, "From: 10.0.0.2").Code != 200 && f.send("GET /", right, "From: 10.0.0.3").Code != 200 {
 			t.Error("one address has locked the user out")
 		}
 		time.Sleep(perAddress.interval)

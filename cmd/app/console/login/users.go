@@ -47,10 +47,13 @@ func (u Users) Any() bool { return u != Users{} }
 func (u Users) Check() error {
 	mechanisms := []string{sasl.ScramSHA512, sasl.ScramSHA256, sasl.Plain}
 	switch {
-	case u.Password != "" && (len(u.Password) < passwordMin || !attempt{name: Admin, password: string(u.Password)}.wellFormed()):
-		return exit.Usage("create one with `openssl rand -hex 16`", "SKIFF_CONSOLE_PASSWORD must have %d to %d printable characters", passwordMin, wordBytesMax)
+	case u.Password != "" &&
+		(len(u.Password) < passwordMin || !attempt{name: Admin, password: string(u.Password)}.wellFormed()):
+		return exit.Usage("create one with `openssl rand -hex 16`",
+			"SKIFF_CONSOLE_PASSWORD must have %d to %d printable characters", passwordMin, wordBytesMax)
 	case u.SASL != "" && !slices.Contains(mechanisms, u.SASL):
-		return exit.Usage("use one of "+strings.Join(mechanisms, ", "), "--auth-sasl %q is not a mechanism with a password", u.SASL)
+		return exit.Usage("use one of "+strings.Join(mechanisms, ", "),
+			"--auth-sasl %q is not a mechanism with a password", u.SASL)
 	case u.File != "":
 		return checkAuthFile(u.File)
 	}
@@ -101,7 +104,8 @@ func AdminPassword() (fsm.Secret, error) {
 	}
 	data, err := os.ReadFile(file)
 	if password = strings.TrimSpace(string(data)); password == "" {
-		return "", exit.Usage("write the password into the file", "SKIFF_CONSOLE_PASSWORD_FILE %s: %v", file, cmp.Or(err, errors.New("it is empty")))
+		return "", exit.Usage("write the password into the file", "SKIFF_CONSOLE_PASSWORD_FILE %s: %v",
+			file, cmp.Or(err, errors.New("it is empty")))
 	}
 	return fsm.Secret(password), nil
 }
@@ -151,7 +155,8 @@ func checkAuthFile(path string) error {
 		}
 	}
 	if err != nil {
-		return exit.Usage("create a line with `htpasswd -nB NAME` (docs/operate/security.md)", "--auth-file %s: %v", path, err)
+		return exit.Usage("create a line with `htpasswd -nB NAME` (docs/operate/security.md)", "--auth-file %s: %v",
+			path, err)
 	}
 	return nil
 }

@@ -56,7 +56,10 @@ type secured struct {
 }
 
 func ownCluster(t *testing.T, c *brokerdtest.Cluster, change func(*inspect.Config)) *inspect.Cluster {
-	cfg := inspect.Config{Controllers: []string{c.Quorum.Nodes[0].Addr}, Dial: c.Quorum.Net.Host("console").Dial, Timeout: 10 * time.Second, Version: "test"}
+	cfg := inspect.Config{
+		Controllers: []string{c.Quorum.Nodes[0].Addr},
+		Dial:        c.Quorum.Net.Host("console").Dial, Timeout: 10 * time.Second, Version: "test",
+	}
 	if change != nil {
 		change(&cfg)
 	}
@@ -72,8 +75,11 @@ func newSecured(t *testing.T, allowIfNoACL bool, names ...string) *secured {
 		passwords[name] = fsm.Secret(name + "-secret")
 	}
 	c := brokerdtest.New(t, 1, 1, func(cfg *brokerd.Config) {
-		server := sasl.NewServer(sasl.Config{Mechanisms: []string{sasl.Plain, sasl.ScramSHA256}, Passwords: passwords}, hclog.NewNullLogger())
-		cfg.Listeners = append(cfg.Listeners, brokerd.Listener{Name: "USERS", Address: "b1:9094", SecurityProtocol: 2, Security: kafka.ListenerSecurity{SASL: server}})
+		server := sasl.NewServer(sasl.Config{Mechanisms: []string{sasl.Plain, sasl.ScramSHA256}, Passwords: passwords},
+			hclog.NewNullLogger())
+		cfg.Listeners = append(cfg.Listeners, brokerd.Listener{
+			Name: "USERS", Address: "b1:9094", SecurityProtocol: 2, Security: kafka.ListenerSecurity{SASL: server},
+		})
 		cfg.Access = access.Settings{Enabled: true, SuperUsers: []string{"User:ANONYMOUS", "User:root"}, AllowIfNoACL: allowIfNoACL}
 	})
 	return &secured{c, t, ownCluster(t, c, nil)}
@@ -118,7 +124,9 @@ func (c *secured) setPassword(name, password string) {
 
 // viewer returns the ACLs that a login needs.
 func viewer(name string) (entries []string) {
-	for _, resource := range []string{"cluster literal kafka-cluster", "topic literal *", "group literal *", "transactional-id literal *"} {
+	for _, resource := range []string{
+		"cluster literal kafka-cluster", "topic literal *", "group literal *", "transactional-id literal *",
+	} {
 		entries = append(entries, fmt.Sprintf("allow %s describe %s", name, resource))
 	}
 	return entries
@@ -131,7 +139,8 @@ func mayRead(t *testing.T, cluster *inspect.Cluster, img *fsm.Image, topic strin
 	_, err := cluster.WithAdminAt(ctx, img, func(ctx context.Context, a *inspect.Admin) error {
 		req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}, IncludeTopicAuthorizedOperations: true}
 		resp, err := req.RequestWith(ctx, a.Kafka.SeedBrokers()[0])
-		may = err == nil && resp.Topics[0].ErrorCode == 0 && resp.Topics[0].AuthorizedOperations&(1<<kmsg.ACLOperationRead) != 0
+		may = err == nil && resp.Topics[0].ErrorCode == 0 &&
+			resp.Topics[0].AuthorizedOperations&(1<<kmsg.ACLOperationRead) != 0
 		return err
 	})
 	return may, err
@@ -141,7 +150,8 @@ func TestLoginNeedsDescribeOnEverything(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		refusals := map[string]string{
-			"stranger": "describe the cluster", "notopics": `the topic "*"`, "nogroups": `the group "*"`, "notxns": `the transactional id "*"`,
+			"stranger": "describe the cluster", "notopics": `the topic "*"`,
+			"nogroups": `the group "*"`, "notxns": `the transactional id "*"`,
 			"literal": `the topic "payroll"`, "prefix": `the group "hr-*"`,
 		}
 		c := newSecured(t, false, "root", "ann", "stranger", "notopics", "nogroups", "notxns", "literal", "prefix")
@@ -162,7 +172,8 @@ func TestLoginNeedsDescribeOnEverything(t *testing.T) {
 		f.expect(401, "is wrong", "POST /login", form("ann", "root-secret"))
 		f.expect(401, "is wrong", "POST /login", form("root\x00ann", "ann-secret"))
 		for name, want := range map[string]bool{"root": true, "ann": false} {
-			if may, err := mayRead(t, f.userOf(f.mustLogIn(name, name+"-secret")).Cluster, c.Image(), "orders"); may != want || err != nil {
+			may, err := mayRead(t, f.userOf(f.mustLogIn(name, name+"-secret")).Cluster, c.Image(), "orders")
+			if may != want || err != nil {
 				t.Errorf("%s may read: %t, %v", name, may, err)
 			}
 		}
@@ -250,7 +261,8 @@ func TestUsersOfTheFileNeverGetTheRightsOfTheConsole(t *testing.T) {
 		f.expect(401, "is wrong", "GET /", "Basic: root:root-secret") // the file decides about its names
 		f.expect(401, "is wrong", "GET /", "Basic: eve:r")            // the hash that hides unknown names
 		root := f.mustLogIn("root", "r")
-		if may, err := mayRead(t, f.userOf(root).Cluster, c.Image(), "orders"); may || err == nil || !strings.Contains(err.Error(), "does not lend its own") {
+		if may, err := mayRead(t, f.userOf(root).Cluster, c.Image(), "orders"); may ||
+			err == nil || !strings.Contains(err.Error(), "does not lend its own") {
 			t.Errorf("a user without a client file may read: %t, %v", may, err)
 		}
 		for topic, want := range map[string]bool{"orders": true, "payroll": false} {

@@ -17,7 +17,8 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// InitScriptVariable is set in the environment of a script of [Container.InitScripts]. Such a script may start a server itself.
+// InitScriptVariable is set in the environment of a script of [Container.InitScripts].
+// Such a script may start a server itself.
 const InitScriptVariable = "IN_SKIFF_INIT_SCRIPT"
 
 // Container is the configuration of the container image: a quorum node, a broker, or both.
@@ -61,14 +62,16 @@ type loader struct {
 	result   Container
 }
 
-// Load reads the variables and files that the images of Apache, Confluent and Bitnami accept, and fills in defaults for a
-// single node (docs/internals/design/tools.md#image). It looks for mounted files and volumes below root, which is "/"
+// Load reads the variables and files that the images of Apache, Confluent and Bitnami accept, and fills in defaults for
+// a single node (docs/internals/design/tools.md#image). It looks for mounted files and volumes below root, which is "/"
 // except in tests. The error is an [*exit.Error].
 func Load(root string, environ []string) (*Container, error) {
 	l := &loader{root: root, environ: environ, settings: make(map[string]config.Setting)}
 	err := untilError(
-		l.readMounts, l.readMountedFile, l.readVariables, l.resolvePlaceholders, l.resolveZooKeeper, l.resolveRoles, l.resolveClusterID,
-		l.resolveDirectories, l.applyFormat, l.resolveAddresses, l.resolveInitScripts, l.resolveCertificates, l.resolveQuorumPort,
+		l.readMounts, l.readMountedFile, l.readVariables, l.resolvePlaceholders,
+		l.resolveZooKeeper, l.resolveRoles, l.resolveClusterID,
+		l.resolveDirectories, l.applyFormat, l.resolveAddresses,
+		l.resolveInitScripts, l.resolveCertificates, l.resolveQuorumPort,
 		l.resolveSASL, l.adaptValues, l.dropUnknown, l.loadRoles,
 	)
 	if err != nil {
@@ -88,7 +91,8 @@ func untilError(steps ...func() error) error {
 }
 
 // LoadRunning is Load for a health check or another command inside a container. It uses the variables of the
-// running `skiff container`, because a start command may have set more than the engine did. Without that process it uses environ.
+// running `skiff container`, because a start command may have set more than the engine did.
+// Without that process it uses environ.
 func LoadRunning(root string, environ []string) (*Container, error) {
 	for _, process := range ownProcesses(root, supervisorCommand) {
 		if variables, err := os.ReadFile(filepath.Join(process, "environ")); err == nil {
@@ -98,8 +102,8 @@ func LoadRunning(root string, environ []string) (*Container, error) {
 	return Load(root, environ)
 }
 
-// ExpectsNode reports whether a container runs a node or is about to start one. Compose files also use a Kafka image for
-// containers that only run clients.
+// ExpectsNode reports whether a container runs a node or is about to start one. Compose files also use a Kafka image
+// for containers that only run clients.
 func ExpectsNode(root string, environ []string) bool {
 	return environment(environ).hasRoleVariable() || len(ownProcesses(root, startCommand)) > 0
 }
@@ -107,7 +111,8 @@ func ExpectsNode(root string, environ []string) bool {
 // These match command lines in /proc. startCommand also matches the text of a shell command.
 var (
 	supervisorCommand = regexp.MustCompile(`skiff\x00container\x00`)
-	startCommand      = regexp.MustCompile(`skiff[\x00 ](container|brokerd|quorumd)|/docker/(run|launch)|kafka/run\.sh|kafka-server-start`)
+	startCommand      = regexp.MustCompile(
+		`skiff[\x00 ](container|brokerd|quorumd)|/docker/(run|launch)|kafka/run\.sh|kafka-server-start`)
 )
 
 // ownProcesses returns the directories in /proc of the container's processes with a matching command line.
@@ -204,14 +209,16 @@ func (l *loader) resolveRoles() error {
 	if l.roles == 0 {
 		return l.invalid("process.roles", "the list is empty", "use broker, controller or broker,controller")
 	}
-	if l.roles == config.RoleBoth && l.value("admin.listeners") != "" && len(config.SplitList(l.value("admin.listeners"))) != 2 {
-		return l.invalid("admin.listeners", "two roles need two addresses", "list the quorum node's address, then the broker's, for example :9644,:9645")
+	if l.roles == config.RoleBoth && l.value("admin.listeners") != "" &&
+		len(config.SplitList(l.value("admin.listeners"))) != 2 {
+		return l.invalid("admin.listeners", "two roles need two addresses",
+			"list the quorum node's address, then the broker's, for example :9644,:9645")
 	}
 	return nil
 }
 
-// resolveClusterID accepts any text, as Kafka does. Skiff's ids have 16 bytes, so other texts are hashed. The last character of
-// an id may have unused bits set, as in Bitnami's example abcdefghijklmnopqrstuv.
+// resolveClusterID accepts any text, as Kafka does. Skiff's ids have 16 bytes, so other texts are hashed. The last
+// character of an id may have unused bits set, as in Bitnami's example abcdefghijklmnopqrstuv.
 func (l *loader) resolveClusterID() error {
 	id := l.take("cluster.id")
 	if id == "" {
@@ -223,7 +230,8 @@ func (l *loader) resolveClusterID() error {
 		raw = sum[:16]
 	}
 	if l.result.ClusterID = base64.RawURLEncoding.EncodeToString(raw); l.result.ClusterID != id {
-		l.warn(fmt.Sprintf("clients see the cluster id %s as %s, because Skiff stores an id as 16 bytes", id, l.result.ClusterID))
+		l.warn(fmt.Sprintf("clients see the cluster id %s as %s, because Skiff stores an id as 16 bytes",
+			id, l.result.ClusterID))
 	}
 	return nil
 }
@@ -263,7 +271,8 @@ func (l *loader) input(role config.Role) config.Input {
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.settings)) {
 		s := l.settings[name]
-		if key, ok := config.LookupKey(strings.TrimSuffix(name, config.SecretFileSuffix)); ok && l.roles == config.RoleBoth && !key.UsedBy(role) {
+		key, ok := config.LookupKey(strings.TrimSuffix(name, config.SecretFileSuffix))
+		if ok && l.roles == config.RoleBoth && !key.UsedBy(role) {
 			continue // used by the other process
 		}
 		switch name {

@@ -18,8 +18,8 @@ import (
 	"github.com/skiffmq/skiff/internal/pki"
 )
 
-// TestContainer runs testdata/container*.txt. An input line is a variable, or "PATH: CONTENT" for a file in the container. In a
-// variable, $NL is a line break.
+// TestContainer runs testdata/container*.txt. An input line is a variable, or "PATH: CONTENT" for a file in the
+// container. In a variable, $NL is a line break.
 func TestContainer(t *testing.T) {
 	t.Parallel()
 	for _, script := range []string{"container", "container_variables", "container_security", "container_files"} {
@@ -30,7 +30,8 @@ func TestContainer(t *testing.T) {
 func loadContainerScript(t *testing.T, d *datadriven.TestData) string {
 	root := t.TempDir()
 	var environ []string
-	for line := range strings.Lines("/proc/self/mounts: overlay /\n/proc/self/mounts: volume /var/lib/skiff\n" + d.Input + "\n") {
+	for line := range strings.Lines("/proc/self/mounts: overlay /\n/proc/self/mounts: volume /var/lib/skiff\n" +
+		d.Input + "\n") {
 		line = strings.ReplaceAll(line, "$ROOT", root)
 		if path, content, isFile := strings.Cut(line, ": "); isFile {
 			appendToFile(t, filepath.Join(root, path), content)
@@ -155,12 +156,15 @@ func TestSingleVoterWithAForeignCertificateStaysOnLoopback(t *testing.T) {
 	root := t.TempDir()
 	appendToFile(t, filepath.Join(root, "proc/self/mounts"), "overlay /\n")
 	dir := pki.Directory(filepath.Join(root, "pki"))
-	if _, err := dir.Create(pki.CreateOptions{Cluster: "test", Holders: []pki.Holder{pki.Client(pki.Admin)}}, time.Now()); err != nil {
+	if _, err := dir.Create(pki.CreateOptions{Cluster: "test", Holders: []pki.Holder{pki.Client(pki.Admin)}},
+		time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	environ := []string{
-		"KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:SSL", "KAFKA_CONTROLLER_QUORUM_VOTERS=1@kafka:9093",
-		"KAFKA_SSL_KEYSTORE_LOCATION=" + dir.Path(pki.Admin, pki.KeystoreFile), "KAFKA_SSL_TRUSTSTORE_LOCATION=" + dir.Path(pki.Admin, pki.CAFile),
+		"KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093",
+		"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:SSL", "KAFKA_CONTROLLER_QUORUM_VOTERS=1@kafka:9093",
+		"KAFKA_SSL_KEYSTORE_LOCATION=" + dir.Path(pki.Admin, pki.KeystoreFile),
+		"KAFKA_SSL_TRUSTSTORE_LOCATION=" + dir.Path(pki.Admin, pki.CAFile),
 	}
 	for superUsers, want := range map[string]string{"User:CN=other": "127.0.0.1:9093", "User:CN=admin": ":9093"} {
 		c, err := Load(root, append(environ, "KAFKA_SUPER_USERS="+superUsers))

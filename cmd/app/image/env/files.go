@@ -25,9 +25,11 @@ const (
 // The directories in which the images of Apache and Bitnami look for server.properties.
 var configDirectories = []string{"/mnt/shared/config", "/bitnami/kafka/config", "/opt/bitnami/kafka/config"}
 
-// fallbackFiles are the properties files of the image that users replace. Other images prefer variables to them, or ignore them.
+// fallbackFiles are the properties files of the image that users replace.
+// Other images prefer variables to them, or ignore them.
 var fallbackFiles = []string{
-	"/etc/kafka/docker/server.properties", "/opt/kafka/config/server.properties", "/opt/kafka/config/kraft/server.properties",
+	"/etc/kafka/docker/server.properties", "/opt/kafka/config/server.properties",
+	"/opt/kafka/config/kraft/server.properties",
 	GeneratedFile, "/etc/kafka/server.properties", "/etc/kafka/kraft/server.properties",
 }
 
@@ -47,8 +49,10 @@ func (l *loader) readMounts() error {
 		}
 		point := fields[1]
 		l.mounts = append(l.mounts, point)
-		if !scripted && !strings.Contains(point, ".properties") && slices.ContainsFunc(startScripts, func(dir string) bool { return strings.HasPrefix(point+"/", dir+"/") }) {
-			l.warn(point + " is mounted, but the image's default command runs no start script; to run it, set the command of the other image")
+		if !scripted && !strings.Contains(point, ".properties") &&
+			slices.ContainsFunc(startScripts, func(dir string) bool { return strings.HasPrefix(point+"/", dir+"/") }) {
+			l.warn(point +
+				" is mounted, but the image's default command runs no start script; to run it, set the command of the other image")
 		}
 	}
 	return nil
@@ -59,9 +63,9 @@ func (e environment) hasRoleVariable() bool {
 	return slices.ContainsFunc(containerVariables(e), func(v variable) bool { return v.suffix == "PROCESS_ROLES" })
 }
 
-// readMountedFile reads the first server.properties. Container engines create an empty directory for a mistyped host path, and the
-// defaults would then start a new, empty cluster (KAFKA-17953). So a mount without the file is an error, unless variables
-// describe the node.
+// readMountedFile reads the first server.properties. Container engines create an empty directory for a mistyped host
+// path, and the defaults would then start a new, empty cluster (KAFKA-17953). So a mount without the file is an error,
+// unless variables describe the node.
 func (l *loader) readMountedFile() error {
 	var paths []string
 	for _, dir := range configDirectories {
@@ -71,13 +75,15 @@ func (l *loader) readMountedFile() error {
 			continue
 		}
 		// /bitnami/kafka is the volume for the data, and usually has no configuration.
-		mounted := slices.Contains(l.mounts, dir) || dir != "/bitnami/kafka/config" && slices.Contains(l.mounts, filepath.Dir(dir))
+		mounted := slices.Contains(l.mounts, dir) ||
+			dir != "/bitnami/kafka/config" && slices.Contains(l.mounts, filepath.Dir(dir))
 		switch {
 		case !mounted || paths != nil:
 		case l.environ.hasRoleVariable():
 			l.warn(dir + " is mounted but has no server.properties, so only variables configure the node")
 		default:
-			return exit.Usage("check the host path of the mount, or remove the mount", "%s is mounted but has no server.properties", dir)
+			return exit.Usage("check the host path of the mount, or remove the mount",
+				"%s is mounted but has no server.properties", dir)
 		}
 	}
 	if paths != nil {
@@ -103,7 +109,8 @@ func (l *loader) readFallbackFile(hasFile bool) error {
 		switch {
 		case path == started:
 		case configured:
-			l.warnIfReplaced(path, "variables or another file configure the node; to use it too, mount it at /mnt/shared/config/server.properties")
+			l.warnIfReplaced(path,
+				"variables or another file configure the node; to use it too, mount it at /mnt/shared/config/server.properties")
 		case l.isReplaced(path):
 			configured = true
 			if err := l.putFile(path); err != nil {

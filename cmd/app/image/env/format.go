@@ -48,7 +48,8 @@ func (f Format) Save(root string, environ []string) error {
 			continue
 		}
 		if err := writePrivate(l.formatFile(name), text); err != nil {
-			return exit.Failed("make the data directory writable for the container's user", "store the options of the format: %w", err)
+			return exit.Failed("make the data directory writable for the container's user",
+				"store the options of the format: %w", err)
 		}
 	}
 	return nil
@@ -80,8 +81,8 @@ func writePrivate(path, text string) error {
 	return nil
 }
 
-// readFormatFile returns the content of a file of [Format.Save], or "". Every user may write to the image's data directories,
-// so the owner must be this user, root, or the owner of the directory.
+// readFormatFile returns the content of a file of [Format.Save], or "". Every user may write to the image's data
+// directories, so the owner must be this user, root, or the owner of the directory.
 func readFormatFile(path string) (string, error) {
 	const fix = "remove the file, and run `kafka-storage format` as the user of the node"
 	if !pathExists(path) { // the node reports a directory that it cannot use
@@ -99,7 +100,8 @@ func readFormatFile(path string) (string, error) {
 		return "", exit.Usage(fix, "read the options of the format: %v", err)
 	}
 	if !slices.Contains([]int{os.Geteuid(), 0, owner(dir)}, owner(info)) {
-		return "", exit.Usage(fix, "%s belongs to user %d, want this user, root or the owner of the directory", path, owner(info))
+		return "", exit.Usage(fix, "%s belongs to user %d, want this user, root or the owner of the directory",
+			path, owner(info))
 	}
 	return strings.TrimSpace(string(data)), nil
 }
@@ -130,7 +132,8 @@ func (l *loader) applyFormat() error {
 			return err
 		}
 	}
-	l.put(config.Setting{Key: "controller.quorum.voters", Value: directoryID.ReplaceAllString(voters, "$1"), Source: config.Source{Kind: config.SourceFile, Name: path, Line: 1}})
+	l.put(config.Setting{Key: "controller.quorum.voters", Value: directoryID.ReplaceAllString(voters,
+		"$1"), Source: config.Source{Kind: config.SourceFile, Name: path, Line: 1}})
 	return nil
 }
 
@@ -144,5 +147,6 @@ func (l *loader) soleVoter() (voter string, err error) {
 			return fmt.Sprintf("%s@%s", l.value("node.id"), listener.Address()), err
 		}
 	}
-	return "", l.invalid("listeners", "--standalone needs the address of listener "+l.quorumListener(), "add it to listeners")
+	return "", l.invalid("listeners", "--standalone needs the address of listener "+l.quorumListener(),
+		"add it to listeners")
 }

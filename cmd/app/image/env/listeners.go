@@ -60,8 +60,9 @@ func (l *loader) resolveAddresses() (err error) {
 	return nil
 }
 
-// checkOwnVoter warns if this container does not serve the address that the voters list for it. A new quorum then waits for ever,
-// because it needs all voters. It is no error, because a port mapping or another container of the pod can serve the address.
+// checkOwnVoter warns if this container does not serve the address that the voters list for it. A new quorum then waits
+// for ever, because it needs all voters.
+// It is no error, because a port mapping or another container of the pod can serve the address.
 func (l *loader) checkOwnVoter(listeners []config.Listener) {
 	id, err := strconv.ParseInt(l.value("node.id"), 10, 32)
 	address, listed := l.result.Voters[int32(id)]
@@ -79,20 +80,25 @@ func (l *loader) checkOwnVoter(listeners []config.Listener) {
 	}
 }
 
-// separateAdminPorts gives each node its own loopback address for the admin ports, if it finds another container's quorum node on
-// loopback. Such containers share a network, as with network_mode: host, so the default addresses would collide.
+// separateAdminPorts gives each node its own loopback address for the admin ports, if it finds another container's
+// quorum node on loopback.
+// Such containers share a network, as with network_mode: host, so the default addresses would collide.
 func (l *loader) separateAdminPorts() {
 	id, err := strconv.ParseUint(l.value("node.id"), 10, 16)
 	_, given := l.settings["admin.listeners"]
 	alone := l.roles&config.RoleQuorum != 0 && len(l.result.Voters) == 1
-	if err != nil || given || alone || !slices.ContainsFunc(slices.Collect(maps.Values(l.result.Voters)), config.IsLoopback) {
+	if err != nil || given || alone ||
+		!slices.ContainsFunc(slices.Collect(maps.Values(l.result.Voters)), config.IsLoopback) {
 		return
 	}
 	host := net.IPv4(127, 1, byte(id>>8), byte(id)).String()
-	l.set("admin.listeners", map[config.Role]string{config.RoleQuorum: host + ":9644", config.RoleBroker: host + ":9645", config.RoleBoth: host + ":9644," + host + ":9645"}[l.roles])
+	l.set("admin.listeners",
+		map[config.Role]string{config.RoleQuorum: host + ":9644", config.RoleBroker: host +
+			":9645", config.RoleBoth: host + ":9644," + host + ":9645"}[l.roles])
 }
 
-// listeners returns the value of listeners or advertised.listeners. It is empty if the value is invalid, which loadRoles reports.
+// listeners returns the value of listeners or advertised.listeners.
+// It is empty if the value is invalid, which loadRoles reports.
 func (l *loader) listeners(key string) []config.Listener {
 	list, _ := config.ParseListeners(l.value(key))
 	return list
@@ -119,13 +125,15 @@ func (l *loader) protocol(listener string) string {
 	return cmp.Or(protocols[listener], listener)
 }
 
-// defaultBrokerListeners returns PLAINTEXT for clients on the host and INTERNAL for other containers. If advertised.listeners
-// uses other names, or the variables were written for Apache's or Confluent's image, it binds the advertised ports as those do.
+// defaultBrokerListeners returns PLAINTEXT for clients on the host and INTERNAL for other containers. If
+// advertised.listeners uses other names, or the variables were written for Apache's or Confluent's image, it binds the
+// advertised ports as those do.
 func (l *loader) defaultBrokerListeners() ([]config.Listener, error) {
 	// Several brokers cannot share localhost:9092, so the brokers of a larger cluster advertise their host names. So do
 	// Bitnami's image, and Debezium's, which gets only the voters.
 	named := slices.ContainsFunc(slices.Collect(maps.Values(l.result.Voters)), func(address string) bool { return !config.IsLoopback(address) })
-	if _, bitnami := l.environ.lookup("ALLOW_PLAINTEXT_LISTENER"); l.roles == config.RoleBoth && !named && !bitnami && len(l.result.Voters) <= 1 && len(config.SplitList(l.value("controller.quorum.bootstrap.servers"))) <= 1 {
+	if _, bitnami := l.environ.lookup("ALLOW_PLAINTEXT_LISTENER"); l.roles == config.RoleBoth && !named && !bitnami &&
+		len(l.result.Voters) <= 1 && len(config.SplitList(l.value("controller.quorum.bootstrap.servers"))) <= 1 {
 		l.setDefault("advertised.listeners", "PLAINTEXT://localhost:9092")
 	}
 	advertised, err := config.ParseListeners(l.value("advertised.listeners"))
@@ -133,7 +141,8 @@ func (l *loader) defaultBrokerListeners() ([]config.Listener, error) {
 		return nil, l.invalid("advertised.listeners", err.Error(), "write NAME://host:port")
 	}
 	// Kafka requires one of these two keys. With both roles it also requires listeners.
-	forKafka := l.value("zookeeper.connect") != "" || l.roles == config.RoleBroker && l.value("controller.listener.names") != ""
+	forKafka := l.value("zookeeper.connect") != "" ||
+		l.roles == config.RoleBroker && l.value("controller.listener.names") != ""
 	if forKafka && l.settings["advertised.listeners"].Source.Name == "KAFKA_ADVERTISED_LISTENERS" {
 		return onAllInterfaces(advertised), nil
 	}
@@ -141,11 +150,15 @@ func (l *loader) defaultBrokerListeners() ([]config.Listener, error) {
 		return onAllInterfaces(advertised), nil
 	}
 	// An added plaintext listener would bypass the protection of the other one.
-	if len(advertised) == 1 && advertised[0].Name == "INTERNAL" && !slices.Contains([]string{"INTERNAL", "PLAINTEXT"}, l.protocol("INTERNAL")) && l.protocol("PLAINTEXT") == "PLAINTEXT" {
+	if len(advertised) == 1 && advertised[0].Name == "INTERNAL" &&
+		!slices.Contains([]string{"INTERNAL", "PLAINTEXT"}, l.protocol("INTERNAL")) &&
+		l.protocol("PLAINTEXT") == "PLAINTEXT" {
 		return onAllInterfaces(advertised), nil
 	}
-	if protocols, err := config.ParseProtocols(l.value("listener.security.protocol.map")); err == nil && protocols["INTERNAL"] == "" && cmp.Or(protocols["PLAINTEXT"], "PLAINTEXT") != "PLAINTEXT" {
-		return nil, l.invalid("listener.security.protocol.map", "the default listener INTERNAL would have no protection", "set listeners, or add INTERNAL to the map")
+	if protocols, err := config.ParseProtocols(l.value("listener.security.protocol.map")); err == nil &&
+		protocols["INTERNAL"] == "" && cmp.Or(protocols["PLAINTEXT"], "PLAINTEXT") != "PLAINTEXT" {
+		return nil, l.invalid("listener.security.protocol.map",
+			"the default listener INTERNAL would have no protection", "set listeners, or add INTERNAL to the map")
 	}
 	l.defaultToPlaintext("INTERNAL")
 	internal, external := config.Listener{Name: "INTERNAL", Port: 19092}, config.Listener{Name: "PLAINTEXT", Port: 9092}
@@ -174,7 +187,8 @@ func (l *loader) defaultToPlaintext(name string) {
 	}
 }
 
-// addQuorumListener adds the quorum's listener if it is missing. A node that has no peers configured becomes the only voter.
+// addQuorumListener adds the quorum's listener if it is missing.
+// A node that has no peers configured becomes the only voter.
 func (l *loader) addQuorumListener(listeners []config.Listener) ([]config.Listener, error) {
 	id, err := strconv.ParseInt(l.value("node.id"), 10, 32)
 	if err != nil {
@@ -186,7 +200,8 @@ func (l *loader) addQuorumListener(listeners []config.Listener) ([]config.Listen
 	}
 	address, isVoter := voters[int32(id)]
 	if len(voters) > 0 && !isVoter {
-		return nil, l.invalid("controller.quorum.voters", fmt.Sprintf("node %d has the controller role but is not listed", id),
+		return nil, l.invalid("controller.quorum.voters",
+			fmt.Sprintf("node %d has the controller role but is not listed", id),
 			"correct node.id, or set process.roles=broker")
 	}
 	standalone := len(voters) == 0 && len(servers) == 0
@@ -217,16 +232,17 @@ func (l *loader) addQuorumListener(listeners []config.Listener) ([]config.Listen
 	return listeners, nil
 }
 
-// isOwnAddress reports whether address is on loopback, has this container's host name with or without a domain, or has the short
-// name that it advertises or binds outside Kubernetes. It does not use DNS: the name of a Service can resolve to each
-// of several nodes in turn, and each of them would then create its own cluster.
+// isOwnAddress reports whether address is on loopback, has this container's host name with or without a domain, or has
+// the short name that it advertises or binds outside Kubernetes. It does not use DNS: the name of a Service can resolve
+// to each of several nodes in turn, and each of them would then create its own cluster.
 func (l *loader) isOwnAddress(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return false // loadRoles reports the invalid address
 	}
 	_, inPod := l.environ.lookup("KUBERNETES_SERVICE_HOST")
-	advertises := slices.ContainsFunc(append(l.listeners("advertised.listeners"), l.listeners("listeners")...), func(a config.Listener) bool { return a.Host == host })
+	advertises := slices.ContainsFunc(append(l.listeners("advertised.listeners"), l.listeners("listeners")...),
+		func(a config.Listener) bool { return a.Host == host })
 	if config.IsLoopback(address) || advertises && !inPod && !strings.Contains(host, ".") {
 		return true
 	}

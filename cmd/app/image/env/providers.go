@@ -15,8 +15,8 @@ import (
 // providerPackage is the Java package of the config providers that Kafka ships (KIP-297, KIP-887).
 const providerPackage = "org.apache.kafka.common.config.provider."
 
-// resolvePlaceholders replaces ${PROVIDER:KEY} and ${PROVIDER:PATH:KEY} in the values of Skiff's keys. A placeholder that cannot
-// be resolved is an error. Kafka keeps its text, which then becomes a password.
+// resolvePlaceholders replaces ${PROVIDER:KEY} and ${PROVIDER:PATH:KEY} in the values of Skiff's keys. A placeholder
+// that cannot be resolved is an error. Kafka keeps its text, which then becomes a password.
 func (l *loader) resolvePlaceholders() (failure error) {
 	for _, name := range slices.Sorted(maps.Keys(l.settings)) {
 		if _, known := config.LookupKey(name); !known && name != "cluster.id" {

@@ -53,7 +53,8 @@ func (l *loader) resolveSASL() error {
 	if err := l.readBitnamiUsers(&c); err != nil {
 		return err
 	}
-	if c.path = cmp.Or(config.JAASFile(l.environ), l.bitnamiFile("kafka_jaas.conf")); c.clients != nil || l.bitnamiFile("kafka_jaas.conf") != "" {
+	c.path = cmp.Or(config.JAASFile(l.environ), l.bitnamiFile("kafka_jaas.conf"))
+	if c.clients != nil || l.bitnamiFile("kafka_jaas.conf") != "" {
 		l.setDefault("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512") // Bitnami's default
 	}
 	if err := l.resolveMissingUsers(&c, listeners); err != nil {
@@ -74,8 +75,8 @@ func (l *loader) resolveSASL() error {
 	return nil
 }
 
-// dropUnusableMechanisms removes PLAIN without users and OAUTHBEARER without signing keys from a listener that has other
-// mechanisms. Files enable all mechanisms and configure one. That admits fewer clients, never more.
+// dropUnusableMechanisms removes PLAIN without users and OAUTHBEARER without signing keys from a listener that has
+// other mechanisms. Files enable all mechanisms and configure one. That admits fewer clients, never more.
 func (l *loader) dropUnusableMechanisms(listener string) {
 	all := l.mechanisms(listener)
 	usable := slices.DeleteFunc(slices.Clone(all), func(mechanism string) bool {
@@ -88,12 +89,13 @@ func (l *loader) dropUnusableMechanisms(listener string) {
 	})
 	if len(usable) > 0 && len(usable) < len(all) {
 		l.set(config.FoldKey(config.ScopedKey(listener, "sasl.enabled.mechanisms")), strings.Join(usable, ","))
-		l.warn("listener " + listener + " offers only " + strings.Join(usable, ", ") + ", because PLAIN needs users and OAUTHBEARER needs signing keys")
+		l.warn("listener " + listener + " offers only " + strings.Join(usable, ", ") +
+			", because PLAIN needs users and OAUTHBEARER needs signing keys")
 	}
 }
 
-// resolveMissingUsers handles listeners that rely on Bitnami's default user. They get SCRAM, which admits no client until a user
-// is created. The other listeners work.
+// resolveMissingUsers handles listeners that rely on Bitnami's default user. They get SCRAM, which admits no client
+// until a user is created. The other listeners work.
 func (l *loader) resolveMissingUsers(c *credentials, listeners []config.Listener) error {
 	if !l.environ.forBitnami() || c.path != "" || c.clients != nil || l.value("sasl.kerberos.service.name") != "" {
 		return nil
@@ -106,13 +108,16 @@ func (l *loader) resolveMissingUsers(c *credentials, listeners []config.Listener
 		if listener.Name == l.interBrokerListener() {
 			return exit.Usage(fix, "configuration: brokers cannot log in to listener %s, because Bitnami's default password does not apply", listener.Name)
 		}
-		l.set(config.FoldKey(config.ScopedKey(listener.Name, "sasl.enabled.mechanisms")), sasl.ScramSHA256+","+sasl.ScramSHA512)
-		l.warn("listener " + listener.Name + " admits only SCRAM users that you create, because Bitnami's default password does not apply; " + fix)
+		l.set(config.FoldKey(config.ScopedKey(listener.Name, "sasl.enabled.mechanisms")),
+			sasl.ScramSHA256+","+sasl.ScramSHA512)
+		l.warn("listener " + listener.Name +
+			" admits only SCRAM users that you create, because Bitnami's default password does not apply; " + fix)
 	}
 	return nil
 }
 
-// mechanisms returns the SASL mechanisms of a listener. It removes GSSAPI, Kafka's default, from a list that has others too.
+// mechanisms returns the SASL mechanisms of a listener.
+// It removes GSSAPI, Kafka's default, from a list that has others too.
 func (l *loader) mechanisms(listener string) []string {
 	key := config.FoldKey(config.ScopedKey(listener, "sasl.enabled.mechanisms"))
 	if l.value(key) == "" {
@@ -166,16 +171,18 @@ func (l *loader) resolveLogin(c *credentials, listener, mechanism string) error 
 
 // interBrokerListener returns the name of the listener for replication, by Kafka's rule.
 func (l *loader) interBrokerListener() string {
-	name := strings.ToUpper(cmp.Or(l.value("inter.broker.listener.name"), l.value("security.inter.broker.protocol"), "PLAINTEXT"))
+	name := strings.ToUpper(cmp.Or(l.value("inter.broker.listener.name"), l.value("security.inter.broker.protocol"),
+		"PLAINTEXT"))
 	listeners := slices.DeleteFunc(l.listeners("listeners"), func(each config.Listener) bool { return each.Name == l.quorumListener() })
-	if len(listeners) == 0 || slices.ContainsFunc(listeners, func(each config.Listener) bool { return each.Name == name }) {
+	if len(listeners) == 0 ||
+		slices.ContainsFunc(listeners, func(each config.Listener) bool { return each.Name == name }) {
 		return name
 	}
 	return listeners[0].Name
 }
 
-// fillFromFile copies the options of the section LISTENER.KafkaServer, or else of KafkaServer. As in Kafka, the users of PLAIN
-// come only from its own module, but the broker's login may come from any module.
+// fillFromFile copies the options of the section LISTENER.KafkaServer, or else of KafkaServer. As in Kafka, the users
+// of PLAIN come only from its own module, but the broker's login may come from any module.
 func (c *credentials) fillFromFile(login sasl.JAAS, listener string) error {
 	if c.sections == nil {
 		data, err := config.ReadBounded(c.path)
@@ -183,7 +190,8 @@ func (c *credentials) fillFromFile(login sasl.JAAS, listener string) error {
 			c.sections, err = sasl.ParseJAASFile(string(data))
 		}
 		if err != nil {
-			return exit.Usage("mount a readable file with a section KafkaServer { ... };", "configuration: JAAS file %s: %v", c.path, err)
+			return exit.Usage("mount a readable file with a section KafkaServer { ... };",
+				"configuration: JAAS file %s: %v", c.path, err)
 		}
 	}
 	modules := c.sections[strings.ToLower(listener)+".KafkaServer"]
@@ -191,7 +199,8 @@ func (c *credentials) fillFromFile(login sasl.JAAS, listener string) error {
 		modules = c.sections["KafkaServer"]
 	}
 	if modules == nil {
-		return exit.Usage("add the section KafkaServer { ... };", "configuration: JAAS file %s has no section for listener %s", c.path, listener)
+		return exit.Usage("add the section KafkaServer { ... };",
+			"configuration: JAAS file %s has no section for listener %s", c.path, listener)
 	}
 	for _, module := range slices.Backward(modules) { // the first module wins
 		if module.Options["username"] != "" {
@@ -212,8 +221,8 @@ func (c *credentials) fillFromFile(login sasl.JAAS, listener string) error {
 	return nil
 }
 
-// readBitnamiUsers reads KAFKA_CLIENT_USERS and KAFKA_INTER_BROKER_USER with their passwords. Bitnami's default user name
-// applies, but never its default password, which is public.
+// readBitnamiUsers reads KAFKA_CLIENT_USERS and KAFKA_INTER_BROKER_USER with their passwords. Bitnami's default user
+// name applies, but never its default password, which is public.
 func (l *loader) readBitnamiUsers(c *credentials) error {
 	split := func(list string) []string {
 		return strings.FieldsFunc(list, func(r rune) bool { return strings.ContainsRune(",; ", r) })
@@ -225,7 +234,9 @@ func (l *loader) readBitnamiUsers(c *credentials) error {
 	}
 	switch {
 	case len(names) != len(passwords):
-		return exit.Usage("give each user one password", "configuration: KAFKA_CLIENT_USERS has %d users, but KAFKA_CLIENT_PASSWORDS has %d passwords", len(names), len(passwords))
+		return exit.Usage("give each user one password",
+			"configuration: KAFKA_CLIENT_USERS has %d users, but KAFKA_CLIENT_PASSWORDS has %d passwords",
+			len(names), len(passwords))
 	case c.brokerPassword != "":
 		c.broker = cmp.Or(c.broker, "user")
 	case c.broker != "":
@@ -247,7 +258,8 @@ func (l *loader) addUsers(source, text string) error {
 	for line := range strings.Lines(strings.TrimSpace(text)) {
 		fields := strings.SplitN(strings.TrimRight(line, "\r\n"), " ", 3)
 		if len(fields) < 3 || scramMechanisms[fields[0]] == 0 || slices.Contains(fields, "") {
-			return exit.Usage("write one user a line, such as SCRAM-SHA-512 alice PASSWORD", "configuration: a line of %s is invalid", source)
+			return exit.Usage("write one user a line, such as SCRAM-SHA-512 alice PASSWORD",
+				"configuration: a line of %s is invalid", source)
 		}
 		l.addUser(fields[0], fields[1], fields[2])
 	}

@@ -38,11 +38,14 @@ func (l *loader) resolveCertificates() error {
 	}
 	rename("tls.client.auth", "ssl.client.auth")
 	for _, listener := range listeners {
-		rename(config.FoldKey("tls."+listener.Name+".client.auth"), config.FoldKey(config.ScopedKey(listener.Name, "ssl.client.auth")))
+		rename(config.FoldKey("tls."+listener.Name+".client.auth"),
+			config.FoldKey(config.ScopedKey(listener.Name, "ssl.client.auth")))
 	}
 	for name := range l.settings {
-		if scriptKeys.MatchString(name) && strings.HasSuffix(name, ".client.auth") && !strings.EqualFold(l.value(name), "none") {
-			return l.invalid(name, "no listener with TLS has this name", "write KAFKA_TLS_LISTENER_CLIENT_AUTH with a name from listeners, or remove the variable")
+		if scriptKeys.MatchString(name) && strings.HasSuffix(name, ".client.auth") &&
+			!strings.EqualFold(l.value(name), "none") {
+			return l.invalid(name, "no listener with TLS has this name",
+				"write KAFKA_TLS_LISTENER_CLIENT_AUTH with a name from listeners, or remove the variable")
 		}
 	}
 	// fill sets a key unless the same store is configured in another form.
@@ -53,7 +56,8 @@ func (l *loader) resolveCertificates() error {
 	}
 	extension := strings.ToLower(cmp.Or(l.take("tls.type"), "jks"))
 	keystore := l.bitnamiFile("certs/kafka.keystore." + extension)
-	fill("ssl.truststore.location", cmp.Or(l.take("tls.truststore.file"), l.bitnamiFile("certs/kafka.truststore."+extension)))
+	fill("ssl.truststore.location",
+		cmp.Or(l.take("tls.truststore.file"), l.bitnamiFile("certs/kafka.truststore."+extension)))
 	password := l.take("certificate.password")
 	fill("ssl.key.password", password)
 	if extension == "pem" {
@@ -70,8 +74,8 @@ func (l *loader) resolveCertificates() error {
 	return nil
 }
 
-// resolveQuorumPort handles a protection that the quorum port cannot give. If only this container uses the port, loopback
-// protects it instead.
+// resolveQuorumPort handles a protection that the quorum port cannot give. If only this container uses the port,
+// loopback protects it instead.
 func (l *loader) resolveQuorumPort() error {
 	const mapKey = "listener.security.protocol.map"
 	name := l.quorumListener()
@@ -107,7 +111,8 @@ func (l *loader) resolveQuorumPort() error {
 	return nil
 }
 
-// scopeOf returns the listener that a key applies to, or "". The longest name counts, because CONTROLLER is a prefix of CONTROLLER_2.
+// scopeOf returns the listener that a key applies to, or "".
+// The longest name counts, because CONTROLLER is a prefix of CONTROLLER_2.
 func (l *loader) scopeOf(key string) (scope string) {
 	for _, listener := range l.listeners("listeners") {
 		if strings.HasPrefix(key, config.FoldKey(config.ScopedKey(listener.Name, ""))) && len(listener.Name) > len(scope) {
@@ -117,8 +122,9 @@ func (l *loader) scopeOf(key string) (scope string) {
 	return scope
 }
 
-// certificateProblem returns why the quorum would refuse the keystore of this node, or "". Kafka accepts every certificate of
-// a trusted CA, but Skiff requires a node's name or a super user. Other errors are left to the start of the node.
+// certificateProblem returns why the quorum would refuse the keystore of this node, or "". Kafka accepts every
+// certificate of a trusted CA, but Skiff requires a node's name or a super user.
+// Other errors are left to the start of the node.
 func (l *loader) certificateProblem() string {
 	in := l.input(config.RoleQuorum)
 	in.Flags = slices.DeleteFunc(in.Flags, func(s config.Setting) bool { _, known := config.LookupKey(s.Key); return !known })

@@ -13,7 +13,8 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// admissionKeys decide which clients are admitted. Without one of them the broker is open, so even a loose match is an error.
+// admissionKeys decide which clients are admitted.
+// Without one of them the broker is open, so even a loose match is an error.
 var admissionKeys = []string{"authorizer.class.name", "allow.everyone.if.no.acl.found", "listener.security.protocol.map", "ssl.client.auth"}
 
 // protectingKey matches the other keys that protect the cluster or its data. Only a typo of one of them is an error.
@@ -25,8 +26,8 @@ var protectingKey = regexp.MustCompile(`^((ssl|sasl|tls|security|authorizer|crea
 // typoEditsMax is the largest edit distance that counts as a typo. Two edits cover swapped letters.
 const typoEditsMax = 2
 
-// weakestValue returns the value with which a protecting key protects nothing, or "". A misspelt key with that value is widely
-// copied, such as KAFKA_OFFSET_TOPIC_REPLICATION_FACTOR=1, and ignoring it removes no protection.
+// weakestValue returns the value with which a protecting key protects nothing, or "". A misspelt key with that value is
+// widely copied, such as KAFKA_OFFSET_TOPIC_REPLICATION_FACTOR=1, and ignoring it removes no protection.
 func weakestValue(key string) string {
 	if strings.HasSuffix(key, ".replication.factor") || strings.HasSuffix(key, ".min.isr") {
 		return "1"
@@ -41,7 +42,8 @@ func weakestValue(key string) string {
 func misspeltProtection(s config.Setting) string {
 	name := strings.TrimSuffix(s.Key, config.SecretFileSuffix)
 	names := []string{name}
-	for rest, more := strings.CutPrefix(name, config.ListenerPrefix); more; { // the length of the listener's name is unknown
+	// The length of the listener's name is unknown.
+	for rest, more := strings.CutPrefix(name, config.ListenerPrefix); more; {
 		_, rest, more = strings.Cut(rest, ".")
 		names = append(names, rest)
 	}
@@ -70,14 +72,15 @@ func (l *loader) losesNothing(key, value string) bool {
 		return strings.Contains(value, "PLAINTEXT") && !strings.Contains(value, "SSL") && !strings.Contains(value, "SASL")
 	}
 	current, given := l.settings[key]
-	if known, ok := config.KeyNamed(key); ok && !given && !strings.HasPrefix(key, "log.retention.") { // the unit may be another
+	known, ok := config.KeyNamed(key)
+	if ok && !given && !strings.HasPrefix(key, "log.retention.") { // the unit may be another
 		current.Value = known.Default
 	}
 	return value != "" && (strings.EqualFold(value, weakestValue(key)) || value == current.Value)
 }
 
-// dropUnknown removes the settings that Kafka would ignore too, and lists them in a warning. Real files carry client keys, topic
-// keys and leftovers of other images. Unknown SKIFF_ variables stay, so that loadRoles rejects them.
+// dropUnknown removes the settings that Kafka would ignore too, and lists them in a warning. Real files carry client
+// keys, topic keys and leftovers of other images. Unknown SKIFF_ variables stay, so that loadRoles rejects them.
 func (l *loader) dropUnknown() error {
 	var unknown []string
 	var unneeded []config.Setting
@@ -86,12 +89,15 @@ func (l *loader) dropUnknown() error {
 		switch {
 		case scriptKeys.MatchString(name):
 			unneeded = append(unneeded, s)
-		case knownInContainer(name) || knownInContainer(strings.TrimSuffix(name, config.SecretFileSuffix)) || strings.HasPrefix(s.Source.Name, "SKIFF_"):
+		case knownInContainer(name) || knownInContainer(strings.TrimSuffix(name, config.SecretFileSuffix)) ||
+			strings.HasPrefix(s.Source.Name, "SKIFF_"):
 			continue
-		case s.Source.Kind == config.SourceFile && config.Base64Line.MatchString(name): // it may be part of a private key, and must not be printed
+		// It may be part of a private key, and must not be printed.
+		case s.Source.Kind == config.SourceFile && config.Base64Line.MatchString(name):
 			continue
 		default:
-			if key := misspeltProtection(s); key != "" && !l.losesNothing(key, s.Value) && !strings.EqualFold(l.value(config.UnenforcedKey), "accept") {
+			if key := misspeltProtection(s); key != "" && !l.losesNothing(key, s.Value) &&
+				!strings.EqualFold(l.value(config.UnenforcedKey), "accept") {
 				return exit.Usage("did you mean "+key+"? Correct or remove it",
 					"configuration: unknown key %q (%s) is close to a key that protects the cluster", name, s.Source)
 			}

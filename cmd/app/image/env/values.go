@@ -9,13 +9,14 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 )
 
-// minimums are Skiff's smallest values for keys that Kafka 3 or 4 accepts below them. Test setups lower these keys to save disk
-// space and time.
+// minimums are Skiff's smallest values for keys that Kafka 3 or 4 accepts below them. Test setups lower these keys to
+// save disk space and time.
 var minimums = []struct {
 	key   string
 	least int
 }{
-	{"log.segment.bytes", 1 << 20}, {"offsets.topic.segment.bytes", 1 << 20}, {"transaction.state.log.segment.bytes", 1 << 20},
+	{"log.segment.bytes", 1 << 20}, {"offsets.topic.segment.bytes", 1 << 20},
+	{"transaction.state.log.segment.bytes", 1 << 20},
 	{"log.cleaner.dedupe.buffer.size", 1 << 20}, {"log.cleaner.backoff.ms", 1}, {"replica.fetch.wait.max.ms", 1},
 }
 

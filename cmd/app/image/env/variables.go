@@ -15,7 +15,8 @@ import (
 // containerPrefixes are the prefixes of configuration variables, in ascending precedence. KAFKA_CFG_ is Bitnami's.
 var containerPrefixes = []string{"KAFKA_", "KAFKA_CFG_", "SKIFF_"}
 
-// ignoredVariables are variables of other Kafka images that are not broker settings. The patterns match names without the prefix.
+// ignoredVariables are variables of other Kafka images that are not broker settings.
+// The patterns match names without the prefix.
 var ignoredVariables = []struct {
 	pattern *regexp.Regexp
 	reason  string
@@ -38,7 +39,8 @@ var renamedKeys = map[string]string{
 // scriptKeys matches the variables of Bitnami's scripts that configure SASL and TLS, converted like keys.
 var scriptKeys = regexp.MustCompile(`^(client\.(users|passwords)|inter\.broker\.(user|password)|certificate\.password|tls\.(type|truststore\.file|(.+\.)?client\.auth))$`)
 
-// continuation matches a backslash at the end of a line, with the indentation of the next line, or else any other escape.
+// continuation matches a backslash at the end of a line, with the indentation of the next line, or else any other
+// escape.
 var continuation = regexp.MustCompile(`\\(\r?\n[ \t\f]*|$|.)`)
 
 // apacheSecrets translates the variables of Apache's image that name a file in /etc/kafka/secrets.
@@ -97,7 +99,8 @@ func (v variable) ignoredReason() string {
 	return ""
 }
 
-// text returns the value. Kafka's images copy a variable into server.properties, so a backslash means what it means there.
+// text returns the value.
+// Kafka's images copy a variable into server.properties, so a backslash means what it means there.
 func (v variable) text() (string, error) {
 	if strings.HasPrefix(v.name, "SKIFF_") {
 		return v.value, nil
@@ -117,7 +120,8 @@ func (v variable) text() (string, error) {
 // knownInContainer reports whether Skiff, Kafka or Bitnami's scripts have the key.
 func knownInContainer(key string) bool {
 	_, known := config.LookupKey(key)
-	return known || config.IsUnusedKey(key) && !config.UnknownAfterPrefix(key) || scriptKeys.MatchString(key) || key == "cluster.id" || renamedKeys[key] != ""
+	return known || config.IsUnusedKey(key) && !config.UnknownAfterPrefix(key) ||
+		scriptKeys.MatchString(key) || key == "cluster.id" || renamedKeys[key] != ""
 }
 
 // setting converts the variable. For NAME_FILE, the value is the content of the file.
@@ -127,7 +131,8 @@ func (v variable) setting() (s config.Setting, err error) {
 	if key, inFile := strings.CutSuffix(s.Key, config.SecretFileSuffix); inFile && !isKey && knownInContainer(key) {
 		data, err := config.ReadBounded(v.value)
 		if err != nil {
-			return s, exit.Usage("mount the file and make it readable for the container's user", "configuration: %s: %v", v.name, err)
+			return s, exit.Usage("mount the file and make it readable for the container's user",
+				"configuration: %s: %v", v.name, err)
 		}
 		if s.Key, s.Value = key, strings.TrimSpace(string(data)); s.Value == "" {
 			return s, exit.Usage("write the value into the file", "configuration: %s: %s is empty", v.name, v.value)
@@ -145,8 +150,10 @@ func (v variable) setting() (s config.Setting, err error) {
 func (l *loader) readVariables() error {
 	ignored := make(map[string][]string)
 	for _, v := range containerVariables(l.environ) {
-		if strings.HasSuffix(v.suffix, "_ID_COMMAND") || strings.HasSuffix(v.suffix, "_VOTERS_COMMAND") { // the defaults would be another cluster
-			return exit.Usage("export "+strings.TrimSuffix(v.name, "_COMMAND")+" in the start command", "configuration: %s: Skiff runs no command from a variable", v.name)
+		// The defaults would be another cluster.
+		if strings.HasSuffix(v.suffix, "_ID_COMMAND") || strings.HasSuffix(v.suffix, "_VOTERS_COMMAND") {
+			return exit.Usage("export "+strings.TrimSuffix(v.name, "_COMMAND")+" in the start command",
+				"configuration: %s: Skiff runs no command from a variable", v.name)
 		}
 		if suffix, ok := apacheSecrets[v.suffix]; ok {
 			if v.value == "" {
@@ -190,5 +197,6 @@ func needsValue(name string) bool {
 	if slices.Contains([]string{"advertised.listeners", "controller.quorum.voters", "controller.quorum.bootstrap.servers", "cluster.id"}, name) {
 		return true
 	}
-	return known && !key.Accepts("") && !protectingKey.MatchString(key.Name) && key.Name != "node.id" && !strings.HasPrefix(name, config.ListenerPrefix)
+	return known && !key.Accepts("") && !protectingKey.MatchString(key.Name) &&
+		key.Name != "node.id" && !strings.HasPrefix(name, config.ListenerPrefix)
 }

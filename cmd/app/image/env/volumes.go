@@ -21,7 +21,8 @@ const ownDirectory = "/var/lib/skiff"
 // The directories in which the images of Confluent, Bitnami and Skiff keep data.
 var dataDirectories = []string{"/var/lib/kafka/data", "/bitnami/kafka/data", ownDirectory}
 
-// The directories in which Kafka itself and Debezium's image keep data by default. They count only if a writable volume is mounted exactly there.
+// The directories in which Kafka itself and Debezium's image keep data by default.
+// They count only if a writable volume is mounted exactly there.
 var temporaryDirectories = []string{"/tmp/kafka-logs", "/tmp/kraft-combined-logs", "/kafka/data"}
 
 func pathExists(elem ...string) bool {
@@ -43,7 +44,8 @@ func (l *loader) defaultDirectory() string {
 		}
 		// Apache's image never writes there, so its users mount host directories that belong to root. Only a directory
 		// that is known to be empty can be passed over.
-		if entries, err := os.ReadDir(filepath.Join(l.root, dir)); err != nil || len(entries) > 0 || l.environ.forBitnami() || writable(filepath.Join(l.root, dir)) {
+		entries, err := os.ReadDir(filepath.Join(l.root, dir))
+		if err != nil || len(entries) > 0 || l.environ.forBitnami() || writable(filepath.Join(l.root, dir)) {
 			return dir
 		}
 		l.warn(fmt.Sprintf("the volume at %s gets no data, because user %d cannot write to it; change its owner before you store records", dir, os.Geteuid()))
@@ -59,8 +61,10 @@ func (l *loader) defaultDirectory() string {
 // resolveDirectories chooses the default data directory and checks all data directories.
 func (l *loader) resolveDirectories() error {
 	// A path that only another image makes writable is no volume, so it holds no data that the replacement could hide.
-	if dir := l.value("log.dirs"); dir != "" && !strings.Contains(dir, ",") && !l.onVolume(dir) && !pathExists(l.root, dir) && !writable(filepath.Join(l.root, dir)) {
-		l.warn(fmt.Sprintf("log.dirs = %s (%s) is not on a volume and cannot be created, so %s is used", dir, l.settings["log.dirs"].Source, l.defaultDirectory()))
+	if dir := l.value("log.dirs"); dir != "" && !strings.Contains(dir, ",") &&
+		!l.onVolume(dir) && !pathExists(l.root, dir) && !writable(filepath.Join(l.root, dir)) {
+		l.warn(fmt.Sprintf("log.dirs = %s (%s) is not on a volume and cannot be created, so %s is used",
+			dir, l.settings["log.dirs"].Source, l.defaultDirectory()))
 		delete(l.settings, "log.dirs")
 	}
 	if l.value("log.dirs") == "" {
@@ -81,8 +85,8 @@ func (l *loader) resolveDirectories() error {
 	return nil
 }
 
-// resolveInitScripts finds the scripts that Bitnami's image runs before the first start of a node. The other images ignore that
-// directory, and a script that waits for the broker there would block the start.
+// resolveInitScripts finds the scripts that Bitnami's image runs before the first start of a node. The other images
+// ignore that directory, and a script that waits for the broker there would block the start.
 func (l *loader) resolveInitScripts() error {
 	scripts, _ := filepath.Glob(filepath.Join(l.root, "docker-entrypoint-initdb.d/*.sh")) // the pattern is valid
 	_, nested := l.environ.lookup(InitScriptVariable)
@@ -98,7 +102,8 @@ func (l *loader) resolveInitScripts() error {
 
 // hasData reports whether a node has started with dir as a data directory.
 func (l *loader) hasData(dir string) bool {
-	return pathExists(l.root, roleDirectories(dir, config.RoleQuorum)) || pathExists(l.root, roleDirectories(dir, config.RoleBroker))
+	return pathExists(l.root, roleDirectories(dir, config.RoleQuorum)) ||
+		pathExists(l.root, roleDirectories(dir, config.RoleBroker))
 }
 
 // onVolume reports whether dir is on a mount other than the root file system.

@@ -127,14 +127,16 @@ func (r *Release) Rack(ctx context.Context, node, label string) (string, error) 
 		r.Logger.Warn("the broker has no rack, because its node lacks the label", "node", node, "label", label)
 		return "broker.rack=\n", nil // a broker refuses a file without keys
 	}
-	return "broker.rack=" + rack + "\nreplica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n", nil
+	return "broker.rack=" + rack +
+		"\nreplica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n", nil
 }
 
 // Prepare writes the Secrets that the wanted pods need, and removes the nodes of all other pods from the cluster.
 // Without such pods it does not connect to the cluster, so that an upgrade can repair one that is down.
 func (r *Release) Prepare(ctx context.Context, now time.Time) error {
 	if r.Brokers < 1 || r.Voters < 1 {
-		return exit.Usage("set broker.replicas and quorum.replicas", "want at least one broker and one voter, got %d and %d", r.Brokers, r.Voters)
+		return exit.Usage("set broker.replicas and quorum.replicas",
+			"want at least one broker and one voter, got %d and %d", r.Brokers, r.Voters)
 	}
 	record, err := r.readRecord(ctx)
 	if err != nil {
@@ -151,15 +153,18 @@ func (r *Release) Prepare(ctx context.Context, now time.Time) error {
 	if err := r.API.get(ctx, r.API.path("persistentvolumeclaims", ""), &claims); err != nil {
 		return err
 	}
-	brokers, voters := r.surplus(claims.Items, "broker", firstBroker+r.Brokers), r.surplus(claims.Items, "quorum", firstVoter+r.Voters)
+	brokers, voters := r.surplus(claims.Items,
+		"broker", firstBroker+r.Brokers), r.surplus(claims.Items, "quorum", firstVoter+r.Voters)
 	switch {
 	case len(brokers)+len(voters) == 0:
 		return nil
 	case record == nil:
 		return exit.Refused("install with the earlier numbers of replicas and then scale down, or delete those claims",
-			"the claims of nodes %s remain from an earlier installation, which had more replicas", strings.Join(slices.Concat(brokers, voters), ", "))
+			"the claims of nodes %s remain from an earlier installation, which had more replicas",
+			strings.Join(slices.Concat(brokers, voters), ", "))
 	case record[clusterIDKey] == "": // for example, the pods of the first attempt did not fit on the nodes
-		r.Logger.Warn("no cluster is recorded yet, so no node is removed and all claims stay", "brokers", brokers, "voters", voters)
+		r.Logger.Warn("no cluster is recorded yet, so no node is removed and all claims stay",
+			"brokers", brokers, "voters", voters)
 		return nil
 	}
 	return r.shrink(ctx, []removal{
@@ -192,9 +197,9 @@ type removal struct {
 
 // shrink checks all removals before it starts one, so that a refusal changes nothing.
 //
-// It then deletes the claims, because the cluster refuses the directory of a removed node if the pod returns. Kubernetes
-// keeps each claim until its pod has gone. The StatefulSet's own policy whenScaled=Delete is no alternative: with it,
-// `kubectl scale --replicas=0` would delete all data.
+// It then deletes the claims, because the cluster refuses the directory of a removed node if the pod returns.
+// Kubernetes keeps each claim until its pod has gone. The StatefulSet's own policy whenScaled=Delete is no alternative:
+// with it, `kubectl scale --replicas=0` would delete all data.
 func (r *Release) shrink(ctx context.Context, removals []removal) error {
 	removals = slices.DeleteFunc(removals, func(m removal) bool { return len(m.ids) == 0 })
 	for _, m := range removals {
@@ -209,7 +214,8 @@ func (r *Release) shrink(ctx context.Context, removals []removal) error {
 		}
 		for _, id := range m.ids {
 			name := r.claimPrefix(m.component) + id
-			if _, err := r.API.send(ctx, http.MethodDelete, r.API.path("persistentvolumeclaims", name), struct{}{}); err != nil && !errors.Is(err, errNotFound) {
+			_, err := r.API.send(ctx, http.MethodDelete, r.API.path("persistentvolumeclaims", name), struct{}{})
+			if err != nil && !errors.Is(err, errNotFound) {
 				return err
 			}
 			r.Logger.Info("claim of a removed node deleted", "name", name)
@@ -268,7 +274,8 @@ func (r *Release) setUp(ctx context.Context) error {
 		if clusterID, err = r.ClusterID(ctx); err != nil {
 			return err
 		}
-		if _, err := r.API.send(ctx, http.MethodPatch, r.recordPath(), object[string]{Data: map[string]string{clusterIDKey: clusterID}}); err != nil {
+		if _, err := r.API.send(ctx, http.MethodPatch, r.recordPath(),
+			object[string]{Data: map[string]string{clusterIDKey: clusterID}}); err != nil {
 			return err
 		}
 		r.Logger.Info("cluster id recorded", "cluster_id", clusterID)

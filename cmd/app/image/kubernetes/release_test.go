@@ -50,7 +50,8 @@ func newWorld(t *testing.T) *world {
 	api, err := NewAPI(dir)
 	w.must(err)
 	w.Release = &Release{
-		Name: "s", Domain: "ns.svc.local", Brokers: 3, Voters: 3, Certificates: Issued, API: api, Logger: hclog.NewNullLogger(),
+		Name: "s", Domain: "ns.svc.local", Brokers: 3, Voters: 3,
+		Certificates: Issued, API: api, Logger: hclog.NewNullLogger(),
 		ClusterID: func(context.Context) (string, error) { return "ID", nil },
 		Skiff: func(_ context.Context, _ string, args ...string) error {
 			line := strings.Join(slices.DeleteFunc(slices.Clone(args), func(a string) bool { return strings.Contains(a, "@") }), " ")
@@ -112,7 +113,9 @@ func (w *world) secret(suffix string) secretData {
 // install runs the hook, and creates what Helm and the StatefulSets would.
 func (w *world) install(clusterID string, pods ...string) {
 	w.must(w.Prepare(w.t.Context(), time.Now()))
-	w.objects["configmaps/s-cluster"] = &object[string]{Data: map[string]string{certificatesKey: string(w.Certificates), clusterIDKey: clusterID}}
+	w.objects["configmaps/s-cluster"] = &object[string]{
+		Data: map[string]string{certificatesKey: string(w.Certificates), clusterIDKey: clusterID},
+	}
 	for _, pod := range pods {
 		w.objects["persistentvolumeclaims/data-"+pod] = &object[string]{Metadata: metadata{Name: "data-" + pod}}
 	}
@@ -153,7 +156,8 @@ func TestUpgradeChangesOnlyTheCertificatesThatItMust(t *testing.T) {
 	ca, err := pki.ParseAuthority(w.secret("ca")["ca.crt"], w.secret("ca")["ca.key"])
 	w.must(err)
 	brokers := w.secret("broker-tls")
-	if !ca.IsCurrent(pki.Broker(2, "b2.example.com", "s-broker-2.s-broker.ns.svc.local", "s.ns.svc.local"), brokers["2.crt"], brokers["2.key"], time.Now()) {
+	if !ca.IsCurrent(pki.Broker(2, "b2.example.com", "s-broker-2.s-broker.ns.svc.local", "s.ns.svc.local"),
+		brokers["2.crt"], brokers["2.key"], time.Now()) {
 		t.Error("the certificate of broker 2 lacks one of its names")
 	}
 }
@@ -165,7 +169,8 @@ func TestCertificatesAreRenewedAndOtherSecretsStay(t *testing.T) {
 	w.must(w.writeSecrets(t.Context(), time.Now().Add(270*day)))
 	w.expect()
 	w.must(w.writeSecrets(t.Context(), time.Now().Add(310*day)))
-	w.expect("PATCH secrets/s-quorum-tls", "PATCH secrets/s-broker-tls", "PATCH secrets/s-console-tls", "PATCH secrets/s-admin-tls")
+	w.expect("PATCH secrets/s-quorum-tls", "PATCH secrets/s-broker-tls",
+		"PATCH secrets/s-console-tls", "PATCH secrets/s-admin-tls")
 }
 
 func TestLostCAIsNotReplacedSilently(t *testing.T) {

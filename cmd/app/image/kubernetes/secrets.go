@@ -46,7 +46,8 @@ func (r *Release) writeSecrets(ctx context.Context, now time.Time) error {
 	}
 	err = r.editSecret(ctx, superuserSecret, func(data secretData) error {
 		if !validPassword.Match(randomIfMissing(data, passwordKey)) {
-			return exit.Usage("use only printable ASCII characters, without spaces, quotation marks and backslashes", "the password in Secret %s-%s is invalid", r.Name, superuserSecret)
+			return exit.Usage("use only printable ASCII characters, without spaces, quotation marks and backslashes",
+				"the password in Secret %s-%s is invalid", r.Name, superuserSecret)
 		}
 		data["username"], data["client.properties"] = []byte(pki.Admin), []byte("security.protocol=PLAINTEXT\n")
 		if r.Certificates != None {
@@ -79,7 +80,8 @@ func (r *Release) writeCertificates(ctx context.Context, now time.Time) (trusted
 	case Own:
 		admin, err := r.readSecret(ctx, "admin-tls")
 		if trusted = admin.Data[pki.CAFile]; err == nil && len(trusted) == 0 {
-			err = exit.Usage("create the Secrets first (docs/operate/kubernetes.md)", "security.ownCertificates is set, but there is no Secret %s-admin-tls with the key ca.crt", r.Name)
+			err = exit.Usage("create the Secrets first (docs/operate/kubernetes.md)",
+				"security.ownCertificates is set, but there is no Secret %s-admin-tls with the key ca.crt", r.Name)
 		}
 		return trusted, err
 	case Issued:
@@ -116,7 +118,8 @@ func (r *Release) authority(ctx context.Context, now time.Time) (ca *pki.Authori
 		}
 		trusted = data[pki.CAFile]
 		if ca, err = pki.ParseAuthority(trusted, data[pki.CAKeyFile]); err != nil {
-			return exit.Failed("restore the Secret, or replace the CA (docs/operate/kubernetes.md)", "Secret %s-ca is missing or invalid: %w", r.Name, err)
+			return exit.Failed("restore the Secret, or replace the CA (docs/operate/kubernetes.md)",
+				"Secret %s-ca is missing or invalid: %w", r.Name, err)
 		}
 		return nil
 	})
@@ -135,7 +138,8 @@ func (r *Release) holders(component string) map[string]pki.Holder {
 	case "broker":
 		namespace, _, _ := strings.Cut(r.Domain, ".")
 		for id := firstBroker; id < firstBroker+r.Brokers; id++ {
-			hosts := []string{r.pod(component, id), r.service(component), r.Name, r.Name + "." + namespace, r.Name + "." + namespace + ".svc", r.Name + "." + r.Domain}
+			hosts := []string{r.pod(component, id), r.service(component), r.Name, r.Name +
+				"." + namespace, r.Name + "." + namespace + ".svc", r.Name + "." + r.Domain}
 			if r.ExternalHost != "" {
 				hosts = append(hosts, strings.ReplaceAll(r.ExternalHost, "{id}", strconv.Itoa(id)))
 			}

@@ -23,7 +23,8 @@ func (c *call) acls(ctx context.Context) error {
 		return err
 	}
 	if action == "remove" && !*force {
-		return exit.Failed("pass --force; `skiff acl remove --dry-run` shows the ACLs first", "--remove cannot ask for a confirmation")
+		return exit.Failed("pass --force; `skiff acl remove --dry-run` shows the ACLs first",
+			"--remove cannot ask for a confirmation")
 	}
 	return c.withAdmin(ctx, to, func(ctx context.Context, admin *inspect.Admin) error {
 		switch action {

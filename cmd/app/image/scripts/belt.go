@@ -51,7 +51,8 @@ func (c *call) belt(ctx context.Context) error {
 		})
 	case verb == "http-ready" && count == 2 && timed:
 		return await(ctx, timeout, func(ctx context.Context) error { return get(ctx, first) })
-	case verb == "template" && count == 2 && strings.HasPrefix(first, "/etc/confluent/docker/") && second == "/etc/kafka/kafka.properties":
+	case verb == "template" && count == 2 && strings.HasPrefix(first, "/etc/confluent/docker/") &&
+		second == "/etc/kafka/kafka.properties":
 		return nil // it would write the variables into the file, and they override that file anyway
 	case verb == "ensure" && count == 1:
 		if c.getenv(first) == "" {
@@ -65,7 +66,8 @@ func (c *call) belt(ctx context.Context) error {
 		return nil
 	}
 	return exit.Failed("use kafka-ready -b SERVERS BROKERS SECONDS; wait, sr-ready, kr-ready or connect-ready HOST PORT SECONDS; http-ready URL SECONDS; "+
-		"ensure VARIABLE; path PATH writable; or `skiff health`", "Skiff's image does not have the command %q", strings.Join(c.flags.Args(), " "))
+		"ensure VARIABLE; path PATH writable; or `skiff health`", "Skiff's image does not have the command %q",
+		strings.Join(c.flags.Args(), " "))
 }
 
 // waitForPort is Bitnami's wait-for-port.

@@ -42,8 +42,10 @@ func (c *call) apiVersions(ctx context.Context) error {
 			}
 			var lines []string
 			for _, k := range resp.ApiKeys {
-				versions := strings.TrimPrefix(fmt.Sprintf("%d to %d", k.MinVersion, k.MaxVersion), fmt.Sprint(k.MaxVersion, " to "))
-				lines = append(lines, fmt.Sprintf("\t%s(%d): %s [usable: %d]", apiSpelling.Replace(kmsg.NameForKey(k.ApiKey)), k.ApiKey, versions, k.MaxVersion))
+				versions := strings.TrimPrefix(fmt.Sprintf("%d to %d", k.MinVersion, k.MaxVersion),
+					fmt.Sprint(k.MaxVersion, " to "))
+				lines = append(lines, fmt.Sprintf("\t%s(%d): %s [usable: %d]",
+					apiSpelling.Replace(kmsg.NameForKey(k.ApiKey)), k.ApiKey, versions, k.MaxVersion))
 			}
 			c.printf("(\n%s\n)\n", strings.Join(lines, ",\n"))
 		}
@@ -52,7 +54,8 @@ func (c *call) apiVersions(ctx context.Context) error {
 }
 
 // apiSpelling converts franz-go's names of APIs to Kafka's.
-var apiSpelling = strings.NewReplacer("ACL", "Acl", "SASL", "Sasl", "SCRAM", "Scram", "ID", "Id", "AlterPartitionAssignments", "AlterPartitionReassignments")
+var apiSpelling = strings.NewReplacer("ACL", "Acl", "SASL", "Sasl", "SCRAM",
+	"Scram", "ID", "Id", "AlterPartitionAssignments", "AlterPartitionReassignments")
 
 func apiVersionsOf(ctx context.Context, server *kgo.Broker) (*kmsg.ApiVersionsResponse, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
@@ -85,28 +88,30 @@ func (c *call) askNode(ctx context.Context, subcommands []string, ask func(ctx c
 // cluster is kafka-cluster.
 func (c *call) cluster(ctx context.Context) error {
 	fenced := c.flags.Bool("include-fenced-brokers", false, "let list-endpoints also print fenced brokers")
-	return c.askNode(ctx, []string{"cluster-id", "list-endpoints"}, func(ctx context.Context, server *kgo.Broker, isQuorum bool) error {
-		cluster, err := describeCluster(ctx, server, isQuorum, *fenced && !isQuorum)
-		switch {
-		case err != nil:
-			return err
-		case c.flags.Arg(0) == "cluster-id":
-			c.printf("Cluster ID: %s\n", cluster.ClusterID)
-		case isQuorum:
-			const row = "%-10v %-20v %-10v %-10v %v\n"
-			c.printf(row, "ID", "HOST", "PORT", "RACK", "ENDPOINT_TYPE")
-			for _, n := range cluster.Brokers {
-				c.printf(row, n.NodeID, n.Host, n.Port, cmp.Or(text(n.Rack), "null"), "controller")
+	return c.askNode(ctx,
+		[]string{"cluster-id", "list-endpoints"}, func(ctx context.Context, server *kgo.Broker, isQuorum bool) error {
+			cluster, err := describeCluster(ctx, server, isQuorum, *fenced && !isQuorum)
+			switch {
+			case err != nil:
+				return err
+			case c.flags.Arg(0) == "cluster-id":
+				c.printf("Cluster ID: %s\n", cluster.ClusterID)
+			case isQuorum:
+				const row = "%-10v %-20v %-10v %-10v %v\n"
+				c.printf(row, "ID", "HOST", "PORT", "RACK", "ENDPOINT_TYPE")
+				for _, n := range cluster.Brokers {
+					c.printf(row, n.NodeID, n.Host, n.Port, cmp.Or(text(n.Rack), "null"), "controller")
+				}
+			default:
+				const row = "%-10v %-20v %-10v %-10v %-10v %v\n"
+				c.printf(row, "ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE")
+				for _, n := range cluster.Brokers {
+					c.printf(row, n.NodeID, n.Host, n.Port, cmp.Or(text(n.Rack), "null"),
+						map[bool]string{true: "fenced", false: "unfenced"}[n.IsFenced], "broker")
+				}
 			}
-		default:
-			const row = "%-10v %-20v %-10v %-10v %-10v %v\n"
-			c.printf(row, "ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE")
-			for _, n := range cluster.Brokers {
-				c.printf(row, n.NodeID, n.Host, n.Port, cmp.Or(text(n.Rack), "null"), map[bool]string{true: "fenced", false: "unfenced"}[n.IsFenced], "broker")
-			}
-		}
-		return nil
-	})
+			return nil
+		})
 }
 
 func describeCluster(ctx context.Context, server *kgo.Broker, isQuorum, withFenced bool) (*kmsg.DescribeClusterResponse, error) {
@@ -186,7 +191,8 @@ func (c *call) printReplication(p kmsg.DescribeQuorumResponseTopicPartition, lea
 	voters := p.CurrentVoters
 	for i, group := range [][]quorumReplica{{voters[leader]}, slices.Concat(voters[:leader], voters[leader+1:]), p.Observers} {
 		for _, r := range group {
-			c.printf(row, r.ReplicaID, base64.RawURLEncoding.EncodeToString(r.ReplicaDirectoryID[:]), r.LogEndOffset, voters[leader].LogEndOffset-r.LogEndOffset,
+			c.printf(row, r.ReplicaID, base64.RawURLEncoding.EncodeToString(r.ReplicaDirectoryID[:]),
+				r.LogEndOffset, voters[leader].LogEndOffset-r.LogEndOffset,
 				r.LastFetchTimestamp, r.LastCaughtUpTimestamp, []string{"Leader", "Follower", "Observer"}[i])
 		}
 	}
@@ -208,7 +214,8 @@ MaxFollowerLag:         %d
 MaxFollowerLagTimeMs:   %d
 CurrentVoters:          %s
 CurrentObservers:       %s
-`, id, p.LeaderID, p.LeaderEpoch, p.HighWatermark, leader.LogEndOffset-last.LogEndOffset, lagMs, replicaList(p.CurrentVoters, resp.Nodes), replicaList(p.Observers, nil))
+`, id, p.LeaderID, p.LeaderEpoch, p.HighWatermark, leader.LogEndOffset-last.LogEndOffset,
+		lagMs, replicaList(p.CurrentVoters, resp.Nodes), replicaList(p.Observers, nil))
 }
 
 func replicaList(replicas []quorumReplica, nodes []kmsg.DescribeQuorumResponseNode) string {

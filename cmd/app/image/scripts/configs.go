@@ -21,7 +21,8 @@ import (
 
 // configResources are the entity types that have configs. Users, clients and IP addresses have quotas instead.
 var configResources = map[string]kmsg.ConfigResourceType{
-	"topic": kmsg.ConfigResourceTypeTopic, "broker": kmsg.ConfigResourceTypeBroker, "group": kmsg.ConfigResourceTypeGroupConfig,
+	"topic": kmsg.ConfigResourceTypeTopic, "broker": kmsg.ConfigResourceTypeBroker,
+	"group": kmsg.ConfigResourceTypeGroupConfig,
 }
 
 // addedConfig matches the first item of --add-config. Square brackets protect the commas in a value.
@@ -48,7 +49,8 @@ func (c *call) configs(ctx context.Context) error {
 		slices.Equal(slices.Sorted(slices.Values(k.types)), []string{"client", "user"})
 	switch {
 	case !valid || len(k.names) > len(k.types):
-		return c.unsupported("the entity types are %q, want topics, brokers, groups, users, clients or ips, each with one name", k.types)
+		return c.unsupported(
+			"the entity types are %q, want topics, brokers, groups, users, clients or ips, each with one name", k.types)
 	case action == "alter" && (len(k.names) < len(k.types) || len(k.set)+len(k.unset) == 0):
 		return c.unsupported("--alter needs --entity-name or --entity-default, and --add-config or --delete-config")
 	}
@@ -120,7 +122,8 @@ func (k *configsCall) alterConfigs(ctx context.Context, admin *inspect.Admin) er
 		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: new(k.set[key])})
 	}
 	for _, key := range k.unset {
-		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpDelete})
+		resource.Configs = append(resource.Configs,
+			kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpDelete})
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = append(req.Resources, resource)
@@ -186,7 +189,8 @@ func (k *configsCall) printConfigs(r kmsg.DescribeConfigsResponseResource) error
 			synonyms = append(synonyms, fmt.Sprintf("%s:%s=%s", sourceName(s.Source), s.Name, *cmp.Or(s.Value, new("null"))))
 		}
 		if k.all || sourceName(c.Source) == own {
-			k.printf("  %s=%s sensitive=%t synonyms={%s}\n", c.Name, *cmp.Or(c.Value, new("null")), c.IsSensitive, strings.Join(synonyms, ", "))
+			k.printf("  %s=%s sensitive=%t synonyms={%s}\n",
+				c.Name, *cmp.Or(c.Value, new("null")), c.IsSensitive, strings.Join(synonyms, ", "))
 		}
 	}
 	return nil
@@ -255,7 +259,8 @@ func (k *configsCall) alterCredential(ctx context.Context, admin *inspect.Admin,
 		err := splitConfigs(fields, value)
 		iterations, invalid := strconv.ParseInt(fields["iterations"], 10, 16) // the controller checks the exact range
 		if err != nil || invalid != nil || fields["password"] == "" || len(fields) != 2 {
-			return exit.Failed("write "+mechanism+"=[iterations=4096,password=PASSWORD], or use `skiff user set`", "the value of %s is invalid", mechanism)
+			return exit.Failed("write "+mechanism+"=[iterations=4096,password=PASSWORD], or use `skiff user set`",
+				"the value of %s is invalid", mechanism)
 		}
 		deletions, upsertions = nil, []kadm.UpsertSCRAM{{User: k.names[0], Mechanism: scramMechanisms[mechanism], Iterations: int32(iterations), Password: fields["password"]}}
 	}

@@ -61,7 +61,8 @@ func (c *call) load(to *connection) (cfg inspect.Config, err error) {
 	}
 	credentials, err := config.ClientOf(to.file, to.properties, c.Environ)
 	if err != nil {
-		return cfg, exit.Failed("correct the client's keys; docs/operate/security.md has examples", "client configuration: %w", err)
+		return cfg, exit.Failed("correct the client's keys; docs/operate/security.md has examples",
+			"client configuration: %w", err)
 	}
 	if ms, err := strconv.Atoi(to.properties["default.api.timeout.ms"]); err == nil && to.timeout == 0 {
 		to.timeout = time.Duration(ms) * time.Millisecond
@@ -101,7 +102,8 @@ func (c *call) withAdmin(ctx context.Context, to *connection, do func(context.Co
 		return err
 	}
 	if len(brokers) == 1 && len(cfg.Brokers) == 1 {
-		cfg.Redirects = c.bypassUnreachable(ctx, net.JoinHostPort(brokers[0].Host, fmt.Sprint(brokers[0].Port)), cfg.Brokers[0])
+		cfg.Redirects = c.bypassUnreachable(ctx,
+			net.JoinHostPort(brokers[0].Host, fmt.Sprint(brokers[0].Port)), cfg.Brokers[0])
 	}
 	cluster := inspect.New(cfg)
 	defer cluster.Close()
@@ -114,8 +116,8 @@ func (c *call) withAdmin(ctx context.Context, to *connection, do func(context.Co
 	return err
 }
 
-// bypassUnreachable returns the redirects for a cluster with one broker. Compose files advertise addresses that only their
-// author's machine resolves, such as host.docker.internal. The bootstrap server is the same broker.
+// bypassUnreachable returns the redirects for a cluster with one broker. Compose files advertise addresses that only
+// their author's machine resolves, such as host.docker.internal. The bootstrap server is the same broker.
 func (c *call) bypassUnreachable(ctx context.Context, advertised, bootstrap string) map[string]string {
 	if advertised == bootstrap {
 		return nil
@@ -177,7 +179,8 @@ func isTemporary(err error) bool {
 	return !ok || refused.Retriable
 }
 
-// retry repeats attempt while its error passes again, until ctx ends. It returns the last error that ctx has not caused.
+// retry repeats attempt while its error passes again, until ctx ends.
+// It returns the last error that ctx has not caused.
 func retry(ctx context.Context, again func(error) bool, attempt func() error) error {
 	var last error
 	for {

@@ -18,9 +18,12 @@ var lookaround = regexp.MustCompile(`^(?:\(\?<=((?:\\.|[^()\\])*)\)|(.*)\\K)?(.*
 // perlGrep is grep -P, which BusyBox lacks. Scripts use it to cut a value out of a line.
 func (c *call) perlGrep(context.Context) error {
 	c.flags.BoolP("perl-regexp", "P", true, "accepted")
-	only, quiet := c.flags.BoolP("only-matching", "o", false, "print only the matches"), c.flags.BoolP("quiet", "q", false, "print nothing")
-	count, invert := c.flags.BoolP("count", "c", false, "print the number of lines"), c.flags.BoolP("invert-match", "v", false, "select the other lines")
-	fold, most := c.flags.BoolP("ignore-case", "i", false, "ignore the case"), c.flags.IntP("max-count", "m", -1, "stop after `N` lines")
+	only, quiet := c.flags.BoolP("only-matching", "o", false,
+		"print only the matches"), c.flags.BoolP("quiet", "q", false, "print nothing")
+	count, invert := c.flags.BoolP("count", "c", false,
+		"print the number of lines"), c.flags.BoolP("invert-match", "v", false, "select the other lines")
+	fold, most := c.flags.BoolP("ignore-case", "i", false,
+		"ignore the case"), c.flags.IntP("max-count", "m", -1, "stop after `N` lines")
 	if err := c.parse(); err != nil {
 		return err
 	}
@@ -28,7 +31,8 @@ func (c *call) perlGrep(context.Context) error {
 	if c.flags.NArg() < 1 || c.flags.NArg() > 2 || parts == nil {
 		return c.unsupported("want grep -P [-cioqv] [-m N] PATTERN [FILE]")
 	}
-	pattern, err := regexp.Compile(map[bool]string{true: "(?i)"}[*fold] + "(?:" + parts[1] + parts[2] + ")(?P<shown>" + parts[3] + ")(?:" + parts[4] + ")")
+	pattern, err := regexp.Compile(map[bool]string{true: "(?i)"}[*fold] + "(?:" +
+		parts[1] + parts[2] + ")(?P<shown>" + parts[3] + ")(?:" + parts[4] + ")")
 	if err != nil {
 		return c.unsupported("%v", err)
 	}

@@ -18,7 +18,8 @@ func (c *call) groups(ctx context.Context) error {
 	names := c.flags.StringArray("group", nil, "`NAME` of a group (repeatable)")
 	all := c.flags.Bool("all-groups", false, "select all groups")
 	topics := c.flags.StringArray("topic", nil, "`NAME` of a topic for --reset-offsets (repeatable)")
-	earliest, latest := c.flags.Bool("to-earliest", false, "reset to the start"), c.flags.Bool("to-latest", false, "reset to the end")
+	earliest, latest := c.flags.Bool("to-earliest", false,
+		"reset to the start"), c.flags.Bool("to-latest", false, "reset to the end")
 	execute := c.flags.Bool("execute", false, "confirm --reset-offsets")
 	action, err := parse()
 	switch {
@@ -67,7 +68,8 @@ func (c *call) describeGroup(ctx context.Context, admin *inspect.Admin, name str
 		return err
 	}
 	const row = "%-15v %-15v %-10v %-15v %-15v %-15v %-15v %-15v %v\n"
-	c.printf("\n"+row, "GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID")
+	c.printf("\n"+row, "GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET",
+		"LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID")
 	for _, o := range g.Offsets {
 		var committed, end, behind any = "-", "-", "-"
 		if o.Committed != nil {

@@ -36,7 +36,8 @@ func (c *call) netcat(ctx context.Context) error {
 	}
 	defer conn.Close()
 	if *verbose { // scripts search for the word of the nc that their image has
-		fmt.Fprintf(c.Stderr, "Connection to %s %s port [tcp/*] succeeded! Connected to %s:%s, the port is open.\n", host, port, host, port)
+		fmt.Fprintf(c.Stderr, "Connection to %s %s port [tcp/*] succeeded! Connected to %s:%s, the port is open.\n",
+			host, port, host, port)
 	}
 	if *scan {
 		return nil

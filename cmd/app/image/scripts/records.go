@@ -24,7 +24,8 @@ import (
 )
 
 // plainText matches the values of --property that ask for what the scripts do anyway.
-var plainText = regexp.MustCompile(`^((key|value)\.(de)?serializer=.*\.(String|ByteArray)(Des|S)erializer|[\w.]+=false)$`)
+var plainText = regexp.MustCompile(
+	`^((key|value)\.(de)?serializer=.*\.(String|ByteArray)(Des|S)erializer|[\w.]+=false)$`)
 
 // consoleCall holds what kafka-console-producer and kafka-console-consumer share.
 type consoleCall struct {
@@ -117,7 +118,8 @@ func (c *call) produce(ctx context.Context) error {
 		if !ok {
 			return refusal(fmt.Errorf("unknown compression.type %q", k.to.properties["compression.type"]), "")
 		}
-		_, err := pipe.Produce(ctx, topic, source, pipe.ProduceOptions{Partition: pipe.ByKey, Compression: codec, Patience: k.to.timeout})
+		_, err := pipe.Produce(ctx, topic, source,
+			pipe.ProduceOptions{Partition: pipe.ByKey, Compression: codec, Patience: k.to.timeout})
 		return err
 	})
 }
@@ -132,7 +134,8 @@ func (c *call) consume(ctx context.Context) error {
 	c.flags.String("offset", "", "earliest, latest, or the `OFFSET` to start at")
 	c.flags.String("isolation-level", "", "read_committed or read_uncommitted")
 	idleMs := c.flags.Int("timeout-ms", 0, "stop if no record arrives for this many milliseconds")
-	k, err := c.parseConsole("consumer", "print.timestamp", "print.partition", "print.offset", "print.headers", "print.key", "print.value", "key.separator")
+	k, err := c.parseConsole("consumer", "print.timestamp", "print.partition",
+		"print.offset", "print.headers", "print.key", "print.value", "key.separator")
 	if err != nil {
 		return err
 	}
@@ -214,8 +217,10 @@ func (k *consoleCall) appendRecord(line []byte, r *kgo.Record) []byte {
 		clock = "LogAppendTime:"
 	}
 	for _, field := range [][2]string{
-		{"print.timestamp", fmt.Sprint(clock, r.Timestamp.UnixMilli())}, {"print.partition", fmt.Sprint("Partition:", r.Partition)},
-		{"print.offset", fmt.Sprint("Offset:", r.Offset)}, {"print.headers", cmp.Or(strings.Join(headers, ","), "NO_HEADERS")}, {"print.key", orNull(r.Key)},
+		{"print.timestamp", fmt.Sprint(clock, r.Timestamp.UnixMilli())},
+		{"print.partition", fmt.Sprint("Partition:", r.Partition)},
+		{"print.offset", fmt.Sprint("Offset:", r.Offset)},
+		{"print.headers", cmp.Or(strings.Join(headers, ","), "NO_HEADERS")}, {"print.key", orNull(r.Key)},
 	} {
 		if k.isSet(field[0]) {
 			fields = append(fields, field[1])

@@ -97,7 +97,8 @@ func Run(ctx context.Context, p Process) (code int, found bool) {
 	if c.script, found = scripts[name]; !found {
 		return 0, false
 	}
-	var err error = exit.Failed("use `"+c.instead+"`, or run Kafka's own script from another image", "Skiff's image does not have this script")
+	var err error = exit.Failed("use `"+c.instead+"`, or run Kafka's own script from another image",
+		"Skiff's image does not have this script")
 	if c.run != nil {
 		err = c.run(c, ctx)
 	}
@@ -123,14 +124,17 @@ func (c *call) parse() error {
 		}
 	}
 	c.flags.Usage = func() {
-		c.printf("%s in Skiff's image has these options. `%s --help` shows the complete tool.\n%s", c.name, c.instead, c.flags.FlagUsages())
+		c.printf("%s in Skiff's image has these options. `%s --help` shows the complete tool.\n%s",
+			c.name, c.instead, c.flags.FlagUsages())
 	}
 	err := c.flags.ParseAll(args, func(f *pflag.Flag, value string) error {
-		if kind := f.Value.Type(); f.Changed && (kind == "string" || strings.HasPrefix(kind, "int")) && f.Value.String() != value {
+		kind := f.Value.Type()
+		if f.Changed && (kind == "string" || strings.HasPrefix(kind, "int")) && f.Value.String() != value {
 			return fmt.Errorf("--%s takes one value, but has several", f.Name)
 		}
 		err := c.flags.Set(f.Name, value)
-		if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok { // its text has the value, which may be a password
+		invalid, ok := errors.AsType[*pflag.InvalidValueError](err)
+		if ok { // its text has the value, which may be a password
 			return fmt.Errorf("--%s: %w", f.Name, invalid.Unwrap())
 		}
 		return err
@@ -191,7 +195,8 @@ func (c *call) aliases(names map[string]string) {
 
 // unsupported returns the error for a command line that this program cannot run.
 func (c *call) unsupported(format string, args ...any) error {
-	return exit.Failed(fmt.Sprintf("`%s --help` lists the options in Skiff's image; for more, use `%s`", c.name, c.instead), format, args...)
+	return exit.Failed(fmt.Sprintf("`%s --help` lists the options in Skiff's image; for more, use `%s`",
+		c.name, c.instead), format, args...)
 }
 
 func (c *call) printf(format string, args ...any) { fmt.Fprintf(c.Stdout, format, args...) }

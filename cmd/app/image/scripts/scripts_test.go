@@ -24,7 +24,8 @@ import (
 )
 
 // varying matches the output that differs between runs.
-var varying = regexp.MustCompile(`(TopicId: |Cluster ID: |ClusterId: +|"directoryId": "|HighWatermark: +|\tEpoch: |LeaderEpoch: +|CreateTime:)[\w-]+`)
+var varying = regexp.MustCompile(
+	`(TopicId: |Cluster ID: |ClusterId: +|"directoryId": "|HighWatermark: +|\tEpoch: |LeaderEpoch: +|CreateTime:)[\w-]+`)
 
 // shell runs scripts in a directory of their own, which is also their root.
 type shell struct {
@@ -76,7 +77,8 @@ func (s shell) directive(t *testing.T, d *datadriven.TestData) string {
 	line, input, _ := strings.Cut(d.Input, "\n")
 	var out strings.Builder
 	for line := range strings.Lines(varying.ReplaceAllString(s.run(line, input), "$1*")) {
-		if !d.HasArg("only") || slices.ContainsFunc(d.CmdArgs[0].Vals, func(word string) bool { return strings.Contains(line, word) }) {
+		if !d.HasArg("only") ||
+			slices.ContainsFunc(d.CmdArgs[0].Vals, func(word string) bool { return strings.Contains(line, word) }) {
 			out.WriteString(strings.TrimRight("| "+line, " \n") + "\n") // the bar keeps empty lines
 		}
 	}
@@ -108,13 +110,17 @@ func TestScriptsWaitForBrokersThatAreStarting(t *testing.T) {
 		for _, b := range c.Brokers {
 			c.Crash(b)
 		}
-		if out := s.run("kafka-topics @b --list", ""); !strings.Contains(out, "Timed out waiting for b1:9092 after 1m0s") || !strings.HasSuffix(out, "exit 1\n") {
+		if out := s.run("kafka-topics @b --list",
+			""); !strings.Contains(out, "Timed out waiting for b1:9092 after 1m0s") || !strings.HasSuffix(out, "exit 1\n") {
 			t.Errorf("without a broker: %s", out)
 		}
 		if out := s.run("nc -z b1 9092", ""); out != "exit 1\n" {
 			t.Errorf("nc without a broker: %s", out)
 		}
-		lines := []string{"kafka-topics @b --create --topic t --replication-factor 2", "cub kafka-ready -b b1:9092 2 40", "dub wait b2 9092 40"}
+		lines := []string{
+			"kafka-topics @b --create --topic t --replication-factor 2",
+			"cub kafka-ready -b b1:9092 2 40", "dub wait b2 9092 40",
+		}
 		results := make(chan string, len(lines))
 		for _, line := range lines {
 			go func() { results <- s.run(line, "") }()
@@ -138,14 +144,17 @@ func TestAMovingPartitionIsNotUnderReplicated(t *testing.T) {
 		c.Crash(c.Broker(3))
 		c.AwaitISR("t", 1, 1)
 		moves := []*controllerv1.Reassignment{{Topic: "t", Replicas: &metadatav1.BrokerIDs{Ids: []int32{3, 1}}}}
-		if _, err := c.Controller().AlterReassignments(t.Context(), &controllerv1.AlterReassignmentsRequest{Partitions: moves}); err != nil {
+		_, err := c.Controller().AlterReassignments(t.Context(), &controllerv1.AlterReassignmentsRequest{Partitions: moves})
+		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		if out := s.run("kafka-topics @b --describe", ""); !strings.Contains(out, "ReplicationFactor: 2") || !strings.Contains(out, "Replicas: 3,1,2") {
+		if out := s.run("kafka-topics @b --describe",
+			""); !strings.Contains(out, "ReplicationFactor: 2") || !strings.Contains(out, "Replicas: 3,1,2") {
 			t.Errorf("want two replicas and a running move:\n%s", out)
 		}
-		if out := s.run("kafka-topics @b --describe --under-replicated-partitions", ""); strings.Contains(out, "Partition: 0") || !strings.Contains(out, "Partition: 1") {
+		if out := s.run("kafka-topics @b --describe --under-replicated-partitions",
+			""); strings.Contains(out, "Partition: 0") || !strings.Contains(out, "Partition: 1") {
 			t.Errorf("want only partition 1:\n%s", out)
 		}
 	})
@@ -162,7 +171,8 @@ func TestScriptsUseTheBootstrapAddressOfTheOnlyBroker(t *testing.T) {
 			return dial(ctx, "b1:9092")
 		}
 		out := s.run("kafka-topics --bootstrap-server kafka:9092 --create --topic t", "")
-		if !strings.HasPrefix(out, "Created topic t.") || !strings.Contains(out, "b1:9092 is unreachable") || strings.Contains(out, "exit") {
+		if !strings.HasPrefix(out, "Created topic t.") ||
+			!strings.Contains(out, "b1:9092 is unreachable") || strings.Contains(out, "exit") {
 			t.Error(out)
 		}
 	})
@@ -185,7 +195,8 @@ func TestImageLinksEveryScript(t *testing.T) {
 	linked := strings.Fields(strings.Split(string(source), "kafkaScripts = `")[1])
 	for name := range scripts {
 		short := strings.TrimPrefix(name, "kafka-")
-		if !slices.Contains(linked, short) && !slices.Contains(linked, short+"`") && !strings.Contains(string(source), `"usr/bin/`+name+`"`) {
+		if !slices.Contains(linked, short) && !slices.Contains(linked, short+"`") &&
+			!strings.Contains(string(source), `"usr/bin/`+name+`"`) {
 			t.Errorf("the image has no link for %s", name)
 		}
 	}

@@ -31,7 +31,8 @@ var (
 
 // placeholders are lines of the image's files that apply only if they are edited. They could contradict other settings.
 var placeholders = []string{
-	"controller.quorum.voters=1@localhost:9093", "controller.quorum.bootstrap.servers=localhost:9093", "inter.broker.listener.name=PLAINTEXT", "log.level=info",
+	"controller.quorum.voters=1@localhost:9093", "controller.quorum.bootstrap.servers=localhost:9093",
+	"inter.broker.listener.name=PLAINTEXT", "log.level=info",
 }
 
 // generatedFiles are the files that the images of Confluent, Apache and Bitnami write at startup.
@@ -81,7 +82,8 @@ func (c *call) serverStart(context.Context) error {
 		}
 	}
 	if dropped != nil {
-		c.warn("as in Kafka, only " + c.flags.Arg(0) + " configures the node, and these variables are ignored: " + strings.Join(dropped, ", "))
+		c.warn("as in Kafka, only " + c.flags.Arg(0) +
+			" configures the node, and these variables are ignored: " + strings.Join(dropped, ", "))
 	}
 	if c.start != nil {
 		return c.start(v.environ())
@@ -105,7 +107,8 @@ func (c *call) serverVariables(path string, overrides []string) (variables, erro
 	v, settings := variables{env.StartFileVariable: name}, map[string]string{}
 	marked := bytes.Contains(content, []byte(env.ImageMark))
 	ofImage := marked || name == env.GeneratedFile
-	if errors.Is(err, os.ErrNotExist) && slices.Contains(generatedFiles, name) && c.getenv("KAFKA_PROCESS_ROLES")+c.getenv("KAFKA_CFG_PROCESS_ROLES") != "" {
+	if errors.Is(err, os.ErrNotExist) && slices.Contains(generatedFiles, name) &&
+		c.getenv("KAFKA_PROCESS_ROLES")+c.getenv("KAFKA_CFG_PROCESS_ROLES") != "" {
 		ofImage = true // a mount hides the image's file, and the other image would have written it there
 	} else if settings, err = config.ReadProperties(path); err != nil {
 		return nil, exit.Failed("pass the path of a readable properties file", "%w", err)
@@ -113,7 +116,8 @@ func (c *call) serverVariables(path string, overrides []string) (variables, erro
 	for _, entry := range c.Environ {
 		name, value, _ := strings.Cut(entry, "=")
 		// KAFKA_OPTS can name a JAAS file, and the file can refer to a variable through a config provider.
-		if ofImage || !strings.HasPrefix(name, "KAFKA_") || name == "KAFKA_OPTS" || bytes.Contains(content, []byte(":"+name+"}")) {
+		if ofImage || !strings.HasPrefix(name, "KAFKA_") ||
+			name == "KAFKA_OPTS" || bytes.Contains(content, []byte(":"+name+"}")) {
 			v[name] = value
 		}
 	}

@@ -18,7 +18,8 @@ func (c *call) storage(context.Context) error {
 	var f env.Format
 	file := c.flags.StringP("config", "c", "", "the node's properties `FILE`")
 	id := c.flags.StringP("cluster-id", "t", "", "has no effect; the variable CLUSTER_ID sets the `ID`")
-	users := c.flags.StringArrayP("add-scram", "S", nil, "create a user: `SCRAM-SHA-512=[name=NAME,password=PASSWORD]` (repeatable)")
+	users := c.flags.StringArrayP("add-scram", "S", nil,
+		"create a user: `SCRAM-SHA-512=[name=NAME,password=PASSWORD]` (repeatable)")
 	standalone := c.flags.BoolP("standalone", "s", false, "make this node the only voter")
 	c.flags.StringVarP(&f.Voters, "initial-controllers", "I", "", "the `VOTERS`, as id@host:port:directory,...")
 	c.flags.BoolP("no-initial-controllers", "N", false, "join an existing quorum")
@@ -64,8 +65,10 @@ func (c *call) saveFormat(file string, f env.Format, users []string) error {
 		fields := map[string]string{}
 		err := splitConfigs(fields, strings.TrimSuffix(strings.TrimPrefix(list, "["), "]"))
 		name, password := strings.Trim(fields["name"], `"`), strings.Trim(fields["password"], `"`)
-		if err != nil || scramMechanisms[mechanism] == 0 || name == "" || password == "" || strings.Contains(name, " ") || strings.Contains(user, "\n") {
-			return exit.Failed("write SCRAM-SHA-512=[name=NAME,password=PASSWORD], or use `skiff user set`", "--add-scram needs a mechanism, a name and a password")
+		if err != nil || scramMechanisms[mechanism] == 0 || name == "" ||
+			password == "" || strings.Contains(name, " ") || strings.Contains(user, "\n") {
+			return exit.Failed("write SCRAM-SHA-512=[name=NAME,password=PASSWORD], or use `skiff user set`",
+				"--add-scram needs a mechanism, a name and a password")
 		}
 		if len(fields) > 2 {
 			c.warn("--add-scram uses only the name and the password; `skiff user set` has --iterations")
@@ -105,6 +108,7 @@ func (c *call) storageInfo(file string) error {
 		c.printf("Found problem:\n  %s is not formatted.\n\n", dirs[0])
 		return errSilent
 	}
-	c.printf("Found log directory:\n  %s\n\nFound metadata: {%snode.id=%d, version=1}\n\n", strings.Join(dirs, "\n  "), clusterID, node.Nodes()[0].NodeID)
+	c.printf("Found log directory:\n  %s\n\nFound metadata: {%snode.id=%d, version=1}\n\n",
+		strings.Join(dirs, "\n  "), clusterID, node.Nodes()[0].NodeID)
 	return nil
 }

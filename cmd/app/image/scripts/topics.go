@@ -33,7 +33,8 @@ var partitionFilters = map[string]func(p partitionState) bool{
 	"at-min-isr-partitions":       func(p partitionState) bool { return len(p.ISR) == p.minISR },
 }
 
-// partitionState is a partition with its limits. As in Kafka, the replication factor leaves out replicas that a move adds.
+// partitionState is a partition with its limits.
+// As in Kafka, the replication factor leaves out replicas that a move adds.
 type partitionState struct {
 	kadm.PartitionDetail
 	factor, minISR int
@@ -59,7 +60,8 @@ func (c *call) topics(ctx context.Context) error {
 	c.flags.BoolVar(&t.ifExists, "if-exists", false, "succeed if the topic does not exist")
 	c.flags.BoolVar(&t.ifNotExists, "if-not-exists", false, "let --create succeed if the topic exists")
 	c.flags.BoolVar(&t.noInternal, "exclude-internal", false, "leave out the internal topics")
-	c.flags.BoolVar(&t.withOverrides, "topics-with-overrides", false, "describe only topics that have configs, without partitions")
+	c.flags.BoolVar(&t.withOverrides, "topics-with-overrides", false,
+		"describe only topics that have configs, without partitions")
 	for name := range partitionFilters {
 		c.flags.Bool(name, false, "describe only these partitions")
 	}
@@ -70,7 +72,8 @@ func (c *call) topics(ctx context.Context) error {
 	case t.topic == "" && action != "list" && action != "describe":
 		return c.unsupported("--%s needs --topic", action)
 	case action != "create" && (len(t.settings) > 0 || t.assignment != "" || t.replicas != -1):
-		return exit.Failed("use kafka-configs for configs, and `skiff reassign` for replicas", "--config, --replication-factor and --replica-assignment need --create")
+		return exit.Failed("use kafka-configs for configs, and `skiff reassign` for replicas",
+			"--config, --replication-factor and --replica-assignment need --create")
 	case action == "alter" && t.partitions == -1:
 		return c.unsupported("--alter needs --partitions")
 	}
@@ -170,7 +173,8 @@ func (t *topicsCall) createRequest() (*kmsg.CreateTopicsRequest, error) {
 	}
 	t.raiseSegmentBytes(settings)
 	for _, key := range sortedKeys(settings) {
-		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: new(strings.TrimSpace(settings[key]))})
+		topic.Configs = append(topic.Configs,
+			kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: new(strings.TrimSpace(settings[key]))})
 	}
 	for i, brokers := range strings.FieldsFunc(t.assignment, func(r rune) bool { return r == ',' }) {
 		assigned := kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i)}
@@ -229,12 +233,15 @@ func (t *topicsCall) describe(ctx context.Context, admin *inspect.Admin, topics 
 		}
 		if len(filters) == 0 && (!t.withOverrides || len(overrides) > 0) {
 			t.printf("Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s\n", d.Name,
-				base64.RawURLEncoding.EncodeToString(topic.ID[:]), len(topic.Partitions), factor(topic.Partitions[0]), strings.Join(overrides, ","))
+				base64.RawURLEncoding.EncodeToString(topic.ID[:]), len(topic.Partitions),
+				factor(topic.Partitions[0]), strings.Join(overrides, ","))
 		}
 		for _, p := range topic.Partitions.Sorted() {
 			state := partitionState{p, factor(p), minISR}
-			if len(filters) == 0 && !t.withOverrides || slices.ContainsFunc(filters, func(name string) bool { return partitionFilters[name](state) }) {
-				t.printf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s\tElr: N/A\tLastKnownElr: N/A\n", d.Name, p.Partition,
+			if len(filters) == 0 && !t.withOverrides ||
+				slices.ContainsFunc(filters, func(name string) bool { return partitionFilters[name](state) }) {
+				t.printf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s\tElr: N/A\tLastKnownElr: N/A\n",
+					d.Name, p.Partition,
 					strings.Replace(brokerList(p.Leader), "-1", "none", 1), brokerList(p.Replicas...), brokerList(p.ISR...))
 			}
 		}
@@ -262,7 +269,8 @@ func (c *call) offsets(ctx context.Context) error {
 	return c.withAdmin(ctx, to, func(ctx context.Context, admin *inspect.Admin) error {
 		topics, err := matchingTopics(ctx, admin, *pattern, false)
 		if err != nil || len(topics) == 0 {
-			return cmp.Or[error](err, exit.Failed("`kafka-topics --list` shows the existing topics", "Could not match any topic-partitions with the specified filters"))
+			return cmp.Or[error](err, exit.Failed("`kafka-topics --list` shows the existing topics",
+				"Could not match any topic-partitions with the specified filters"))
 		}
 		list := admin.ListEndOffsets
 		if earliest {

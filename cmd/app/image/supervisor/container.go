@@ -27,9 +27,9 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// Container supervises the processes of one container (docs/internals/design/tools.md#image). Unlike [localcluster.Run] it never
-// restarts a child: when a node exits, the container exits with the same code, and the engine's restart policy applies.
-// A failure of the console stops no node.
+// Container supervises the processes of one container (docs/internals/design/tools.md#image). Unlike [localcluster.Run]
+// it never restarts a child: when a node exits, the container exits with the same code, and the engine's restart policy
+// applies. A failure of the console stops no node.
 type Container struct {
 	// Config selects the roles and configures them.
 	Config *env.Container
@@ -60,8 +60,8 @@ type child struct {
 	process *os.Process
 }
 
-// Run runs the children until ctx is canceled or one of them exits. Canceling abort kills them instead of waiting for a graceful
-// stop. Run reaps all children of this process, including orphans that it inherits as process 1.
+// Run runs the children until ctx is canceled or one of them exits. Canceling abort kills them instead of waiting for a
+// graceful stop. Run reaps all children of this process, including orphans that it inherits as process 1.
 func (c *Container) Run(ctx, abort context.Context) (err error) {
 	if c.memoryLimit, err = daemon.SetMemoryLimit(); err != nil {
 		c.Logger.Warn("could not read the memory limit", "error", err)
@@ -149,7 +149,8 @@ func (c *Container) maybeStartConsole() error {
 	if c.ConsoleAddress == "" {
 		return nil
 	}
-	cmd := exec.Command(c.Executable, localcluster.ConsoleRole, "--listen", c.ConsoleAddress, "--controllers", strings.Join(c.Config.Nodes()[0].BootstrapServers, ","))
+	cmd := exec.Command(c.Executable, localcluster.ConsoleRole, "--listen", c.ConsoleAddress,
+		"--controllers", strings.Join(c.Config.Nodes()[0].BootstrapServers, ","))
 	cmd.Stdout, cmd.Stderr, cmd.Env = os.Stdout, os.Stderr, append(os.Environ(), "SKIFF_CONTAINER=1")
 	if err := c.startChild(localcluster.ConsoleRole, cmd); err != nil {
 		return err
@@ -195,7 +196,8 @@ func (c *Container) memoryShare(role string) int64 {
 	}
 }
 
-// reap collects all processes that have exited. It reports whether a child was among them, and returns the first child's failure.
+// reap collects all processes that have exited.
+// It reports whether a child was among them, and returns the first child's failure.
 func (c *Container) reap() (exited bool, failure error) {
 	for {
 		var status syscall.WaitStatus
@@ -208,7 +210,8 @@ func (c *Container) reap() (exited bool, failure error) {
 			if c.children[i].role != localcluster.ConsoleRole {
 				exited, failure = true, cmp.Or(failure, err)
 			} else if err != nil && status.Signal() != syscall.SIGTERM {
-				c.Logger.Error("the console has stopped; the nodes keep running", "error", err, "fix", "restart the container to start it again")
+				c.Logger.Error("the console has stopped; the nodes keep running",
+					"error", err, "fix", "restart the container to start it again")
 			}
 			c.children = slices.Delete(c.children, i, i+1)
 		}
@@ -219,9 +222,11 @@ func (c *Container) reap() (exited bool, failure error) {
 func exitFailure(name string, status syscall.WaitStatus) error {
 	switch {
 	case status.Signaled():
-		return &exit.Error{Code: 128 + int(status.Signal()), Cause: fmt.Sprintf("%s exited on signal %d (%v)", name, status.Signal(), status.Signal())}
+		return &exit.Error{Code: 128 + int(status.Signal()), Cause: fmt.Sprintf("%s exited on signal %d (%v)",
+			name, status.Signal(), status.Signal())}
 	case status.ExitStatus() != 0:
-		return &exit.Error{Code: status.ExitStatus(), Cause: fmt.Sprintf("%s exited with code %d; its error is logged above", name, status.ExitStatus())}
+		return &exit.Error{Code: status.ExitStatus(), Cause: fmt.Sprintf("%s exited with code %d; its error is logged above",
+			name, status.ExitStatus())}
 	}
 	return nil
 }

@@ -34,8 +34,9 @@ func QuorumTLS(c *env.Container) (*tlsfiles.Store, error) {
 	return daemon.OpenTLS(*settings, nil)
 }
 
-// awaitOwnNames waits up to waitLogInterval until the host names of the listeners resolve. An engine can register a name just
-// after it has started the container, which the slow start of a JVM hides. The node reports a name that is still unknown.
+// awaitOwnNames waits up to waitLogInterval until the host names of the listeners resolve. An engine can register a
+// name just after it has started the container, which the slow start of a JVM hides.
+// The node reports a name that is still unknown.
 func (c *Container) awaitOwnNames(ctx context.Context, lookup config.LookupFunc) {
 	ctx, cancel := context.WithTimeout(ctx, waitLogInterval)
 	defer cancel()
@@ -57,7 +58,8 @@ func (c *Container) awaitOwnNames(ctx context.Context, lookup config.LookupFunc)
 	}
 }
 
-// returningBroker identifies this container's broker if it already belongs to the configured cluster. Otherwise it returns nil.
+// returningBroker identifies this container's broker if it already belongs to the configured cluster.
+// Otherwise it returns nil.
 func (c *Container) returningBroker() *quorumv1.BrokerPosition {
 	if c.Config.Broker == nil {
 		return nil
@@ -71,15 +73,17 @@ func (c *Container) returningBroker() *quorumv1.BrokerPosition {
 
 // maybeInitialise runs init if this node is the voter with the lowest id.
 //
-// It runs at every start, so that an interrupted init completes. This is safe: init needs a response from every voter and changes
-// nothing if one of them belongs to an existing quorum. A node that lost its volume therefore cannot start a second cluster.
+// It runs at every start, so that an interrupted init completes. This is safe: init needs a response from every voter
+// and changes nothing if one of them belongs to an existing quorum.
+// A node that lost its volume therefore cannot start a second cluster.
 func (c *Container) maybeInitialise(ctx context.Context, returning *quorumv1.BrokerPosition) {
 	var voters []bootstrap.Voter
 	for _, id := range slices.Sorted(maps.Keys(c.Config.Voters)) {
 		voters = append(voters, bootstrap.Voter{NodeID: id, Address: c.Config.Voters[id]})
 	}
 	if len(voters) == 0 {
-		c.Logger.Info("no voters configured", "fix", "to create a new quorum, set controller.quorum.voters or run `skiff quorum init`")
+		c.Logger.Info("no voters configured",
+			"fix", "to create a new quorum, set controller.quorum.voters or run `skiff quorum init`")
 		return
 	}
 	if c.NoInit || voters[0].NodeID != c.Config.Quorum.NodeID {
@@ -88,8 +92,8 @@ func (c *Container) maybeInitialise(ctx context.Context, returning *quorumv1.Bro
 	if localcluster.AwaitHealth(ctx, c.Config.Quorum.Node, "/livez") != nil {
 		return // the container is stopping
 	}
-	// If all voters have lost their volumes, only brokers show that the cluster exists. A new single-node cluster does not wait
-	// for them, because test suites start one for each test.
+	// If all voters have lost their volumes, only brokers show that the cluster exists. A new single-node cluster does
+	// not wait for them, because test suites start one for each test.
 	options := bootstrap.Options{ClusterID: c.Config.ClusterID, TLS: c.quorumTLS, WatchForBrokers: len(voters) > 1 || c.Config.Broker == nil}
 	if returning != nil {
 		options.KnownBrokers = append(options.KnownBrokers, returning)
@@ -122,7 +126,8 @@ func (c *Container) tryInitialise(ctx context.Context, voters []bootstrap.Voter,
 	return true
 }
 
-// awaitQuorum returns when a new broker may start: a controller is active, its cluster id is right, and Prepare has run.
+// awaitQuorum returns when a new broker may start: a controller is active, its cluster id is right, and Prepare has
+// run.
 func (c *Container) awaitQuorum(ctx context.Context) error {
 	servers := c.Config.Nodes()[0].BootstrapServers
 	quorum, err := client.New(client.Config{Controllers: servers, TLS: c.quorumTLS})
@@ -145,7 +150,8 @@ func (c *Container) awaitQuorum(ctx context.Context) error {
 	}
 	if want := c.Config.ClusterID; want != "" && want != quorum.ClusterID() {
 		return &exit.Error{
-			Code: exit.CodeRefused, Cause: fmt.Sprintf("the configured cluster id is %s, but the quorum belongs to cluster %s", want, quorum.ClusterID()),
+			Code: exit.CodeRefused, Cause: fmt.Sprintf("the configured cluster id is %s, but the quorum belongs to cluster %s",
+				want, quorum.ClusterID()),
 			Fix: "correct or remove CLUSTER_ID, or check the volume and the quorum's addresses",
 		}
 	}
@@ -155,8 +161,8 @@ func (c *Container) awaitQuorum(ctx context.Context) error {
 	return c.awaitVoter(ctx)
 }
 
-// awaitVoter waits until a static voter that joins by itself is ready. Until then the new broker's port stays closed, so that a
-// TCP probe stops a rolling restart from removing the next voter.
+// awaitVoter waits until a static voter that joins by itself is ready. Until then the new broker's port stays closed,
+// so that a TCP probe stops a rolling restart from removing the next voter.
 func (c *Container) awaitVoter(ctx context.Context) error {
 	if c.Config.Broker == nil || c.Config.Quorum == nil || !c.Config.Quorum.AutoJoin || len(c.Config.Voters) < 2 {
 		return nil

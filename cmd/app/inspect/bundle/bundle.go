@@ -221,7 +221,8 @@ func (c *collector) readCluster(ctx context.Context) (found members) {
 		jsonPart(c, "history.json", c.history),
 	)
 	c.run(ctx, len(parts), parts)
-	if c.cluster.HasQuorum() && len(found.brokers) == 0 && len(c.Cluster.Brokers) > 0 { // brokers keep serving without a quorum
+	// brokers keep serving without a quorum
+	if c.cluster.HasQuorum() && len(found.brokers) == 0 && len(c.Cluster.Brokers) > 0 {
 		onlyBrokers := c.Cluster
 		onlyBrokers.Controllers = nil
 		c.cluster.Close()
@@ -288,7 +289,8 @@ func (c *collector) history(ctx context.Context) (inspect.Result[[]inspect.Chang
 
 // dynamicConfigs returns a part with a broker's response to DescribeConfigs, which includes the dynamic configs.
 func (c *collector) dynamicConfigs(id int32) func(context.Context) {
-	return jsonPart(c, fmt.Sprintf("broker-%d/dynamic-config.json", id), func(ctx context.Context) (r inspect.Result[[]inspect.ConfigValue], err error) {
+	return jsonPart(c, fmt.Sprintf("broker-%d/dynamic-config.json",
+		id), func(ctx context.Context) (r inspect.Result[[]inspect.ConfigValue], err error) {
 		r.Warnings, err = c.cluster.WithAdmin(ctx, func(ctx context.Context, admin *inspect.Admin) error {
 			results, err := admin.DescribeBrokerConfigs(ctx, id)
 			if err != nil {

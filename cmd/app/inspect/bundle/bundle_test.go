@@ -24,7 +24,12 @@ const timeout = 30 * time.Second
 func start(t *testing.T, brokers int) (*brokerdtest.Cluster, Options) {
 	c := brokerdtest.New(t, 1, brokers, nil)
 	c.CreateTopic("orders", 2, 1, nil)
-	return c, Options{Cluster: inspect.Config{Controllers: []string{c.Quorum.Nodes[0].Addr}, Timeout: timeout, Version: "test", Dial: c.Quorum.Net.Host("tool").Dial}}
+	return c, Options{
+		Cluster: inspect.Config{
+			Controllers: []string{c.Quorum.Nodes[0].Addr}, Timeout: timeout,
+			Version: "test", Dial: c.Quorum.Net.Host("tool").Dial,
+		},
+	}
 }
 
 // serveAdmin starts a stand-in for the admin port of a broker. Its pages other than /status come from rest.
@@ -89,15 +94,19 @@ func TestBundleHasWhatEachKindOfAddressGives(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, o := start(t, 1)
-		serveAdmin(t, c, "b1", `{"role": "broker", "node_id": 1}`, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.URL, r.Header["Authorization"]) })
+		serveAdmin(t, c, "b1", `{"role": "broker", "node_id": 1}`, func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprint(w, r.URL, r.Header["Authorization"])
+		})
 		o.AdminToken = "open"
 		served := map[string]string{
 			"topics.json": `"end_offset": 0`, "brokers.json": "b1:9092", "groups.json": "[]", "transactions.json": "[]",
-			"broker-1/dynamic-config.json": "log.retention.ms", "broker-1/metrics.txt": "/metrics [Bearer open]", "manifest.json": c.Image().ClusterID(),
+			"broker-1/dynamic-config.json": "log.retention.ms",
+			"broker-1/metrics.txt":         "/metrics [Bearer open]", "manifest.json": c.Image().ClusterID(),
 		}
 		expectBundle(t, o, totalBytesMax, served)
 		expectBundle(t, o, totalBytesMax, map[string]string{
-			"doctor.json": `"healthy": true`, "history.json": "topic orders was created", "quorum.json": "c1:9093", "reassignments.json": "[]",
+			"doctor.json": `"healthy": true`, "history.json": "topic orders was created",
+			"quorum.json": "c1:9093", "reassignments.json": "[]",
 			"missing admin port c1:9644": "refused", "missing quorum-101/status.json": "no admin port",
 		})
 		expectBundle(t, o, 100, map[string]string{"missing history.json": "size limit"})
@@ -112,17 +121,23 @@ func TestBundleOfABrokenClusterEndsInTime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, o := start(t, 1)
-		serveAdmin(t, c, "other", `{"role": "broker", "node_id": 7}`, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "alive") })
+		serveAdmin(t, c, "other", `{"role": "broker", "node_id": 7}`, func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprint(w, "alive")
+		})
 		c.Quorum.Net.Partition("tool", "b1")
 		expectBundle(t, o, totalBytesMax, map[string]string{
-			"topics.json": `"end_offset": null`, "doctor.json": "broker 1 is not fenced, but", "missing groups.json": "b1:9092", "missing admin port b1:9645": "",
+			"topics.json": `"end_offset": null`, "doctor.json": "broker 1 is not fenced, but",
+			"missing groups.json": "b1:9092", "missing admin port b1:9645": "",
 		})
 		c.Quorum.Net.Partition("tool", "c1")
 		o.Admins = []string{"b1:9645", "other:9645"}
-		expectBundle(t, o, totalBytesMax, map[string]string{"doctor.json": `"healthy": false`, "missing history.json": "c1:9093", "broker-7/metrics.txt": "alive"})
+		expectBundle(t, o, totalBytesMax, map[string]string{
+			"doctor.json": `"healthy": false`, "missing history.json": "c1:9093", "broker-7/metrics.txt": "alive",
+		})
 		c.Quorum.Net.Rejoin("tool", "b1")
 		o.Cluster.Brokers = []string{"b1:9092"}
-		expectBundle(t, o, totalBytesMax, map[string]string{"topics.json": "orders", "brokers.json": "b1:9092", "missing history.json": "c1:9093"})
+		expectBundle(t, o, totalBytesMax,
+			map[string]string{"topics.json": "orders", "brokers.json": "b1:9092", "missing history.json": "c1:9093"})
 	})
 }
 
@@ -144,8 +159,10 @@ func TestBundleDoesNotTrustAnAdminPort(t *testing.T) {
 			}
 		})
 		expectBundle(t, o, totalBytesMax, map[string]string{
-			"missing admin port foreign:9645": `belongs to cluster "another"`, "missing admin port escaping:9645": "not the admin port",
-			"missing broker-2/config.json": "HTTP 302", "missing broker-2/metrics.txt": "larger than 32 MiB", "missing broker-2/goroutines.txt": "no response",
+			"missing admin port foreign:9645":  `belongs to cluster "another"`,
+			"missing admin port escaping:9645": "not the admin port",
+			"missing broker-2/config.json":     "HTTP 302", "missing broker-2/metrics.txt": "larger than 32 MiB",
+			"missing broker-2/goroutines.txt": "no response",
 		})
 	})
 }

@@ -53,7 +53,8 @@ func (c *collector) readNodes(ctx context.Context, found members) {
 	}
 	c.run(ctx, nodesAtOnce, parts)
 	for _, node := range expected { // add ignores those that it has
-		c.add(File{Name: node + "status.json"}, nil, errors.New("no admin port has responded for it; pass the addresses in admin.listeners with --admin"))
+		c.add(File{Name: node + "status.json"}, nil,
+			errors.New("no admin port has responded for it; pass the addresses in admin.listeners with --admin"))
 	}
 }
 

@@ -72,14 +72,17 @@ func TestARejectedCertificateIsNotBlamedOnTheNetwork(t *testing.T) {
 		quorumv1.DialFailure_DIAL_FAILURE_SERVER_UNKNOWN_CA, quorumv1.DialFailure_DIAL_FAILURE_SERVER_HOST_NAME,
 		quorumv1.DialFailure_DIAL_FAILURE_SERVER_EXPIRED, quorumv1.DialFailure_DIAL_FAILURE_SERVER_CERTIFICATE,
 	} {
-		if checks := networkChecks("b1:9092", failure, true); !strings.Contains(checks, "truststore") || strings.Contains(checks, "firewall") {
+		checks := networkChecks("b1:9092", failure, true)
+		if !strings.Contains(checks, "truststore") || strings.Contains(checks, "firewall") {
 			t.Errorf("%s: the advice is to check %s", failure, checks)
 		}
 	}
 }
 
 func TestADeniedFileIsNotTreatedAsDamage(t *testing.T) {
-	b := &probedBroker{Broker: &fsm.Broker{ID: 1}, health: &quorumv1.BrokerHealth{FailedReplicas: []*quorumv1.FailedReplica{{Topic: "t", Denied: true}}}}
+	b := &probedBroker{Broker: &fsm.Broker{ID: 1}, health: &quorumv1.BrokerHealth{
+		FailedReplicas: []*quorumv1.FailedReplica{{Topic: "t", Denied: true}},
+	}}
 	if fix := b.offlineReplicas(nil).Fix; !strings.Contains(fix, "limit") || strings.Contains(fix, "backup") {
 		t.Errorf("the advice is %q", fix)
 	}
@@ -93,7 +96,8 @@ func TestDoctorFindsAnAddressThatLeadsToAnotherBroker(t *testing.T) {
 		cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			return dial(ctx, strings.Replace(address, "b2:", "b1:", 1))
 		}
-		checkCause(t, examine(t, cfg).Problems, finding.Address, "broker 2 advertises b2:9092 for listener PLAINTEXT, but another broker")
+		checkCause(t, examine(t, cfg).Problems, finding.Address,
+			"broker 2 advertises b2:9092 for listener PLAINTEXT, but another broker")
 	})
 }
 
@@ -126,9 +130,10 @@ func TestDoctorNamesWhyAConsumerGetsNothing(t *testing.T) {
 			_, err = wire.NewConn(conn, wire.Options{}).Request(ctx, req)
 			return err
 		}
-		fetch := &kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxWaitMillis: 5000, MinBytes: 1 << 20, MaxBytes: 1 << 20, Topics: []kmsg.FetchRequestTopic{
-			{Topic: "orders", Partitions: []kmsg.FetchRequestTopicPartition{{Partition: ledBy(t, c, 1), PartitionMaxBytes: 1 << 20}}},
-		}}
+		fetch := &kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxWaitMillis: 5000,
+			MinBytes: 1 << 20, MaxBytes: 1 << 20, Topics: []kmsg.FetchRequestTopic{
+				{Topic: "orders", Partitions: []kmsg.FetchRequestTopicPartition{{Partition: ledBy(t, c, 1), PartitionMaxBytes: 1 << 20}}},
+			}}
 		for range 10 {
 			if send(fetch) == nil {
 				t.Fatal("the fetch did not wait")
@@ -160,7 +165,10 @@ func TestDoctorDoesNotTakeARebalanceForHealth(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)
-			join := &kmsg.JoinGroupRequest{Group: "g", SessionTimeoutMillis: 300_000, ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}}}
+			join := &kmsg.JoinGroupRequest{
+				Group: "g", SessionTimeoutMillis: 300_000, ProtocolType: "consumer",
+				Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
+			}
 			go func() { _, _ = client.Request(t.Context(), join) }() // it waits until the test ends
 		}
 		checkDoctor(t, c, "", "", "group g is rebalancing", "group.initial.rebalance.delay.ms")

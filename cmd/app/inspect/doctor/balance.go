@@ -17,13 +17,15 @@ func examineBalance(ctx context.Context, c *inspect.Cluster, r *Report) {
 	}
 	for _, problem := range b.Problems {
 		r.add(finding.New(finding.Reassignment,
-			next("add or start brokers, or free disk space; `skiff balance status` has the details"), "the balancer is stuck: %s", problem))
+			next("add or start brokers, or free disk space; `skiff balance status` has the details"),
+			"the balancer is stuck: %s", problem))
 	}
 	for _, d := range b.Departures {
 		r.add(finding.Note(finding.Maintenance, next("`skiff balance status` shows the moves"), "%s", d).Of(d.Broker))
 	}
 	if b.Mode == topicconfig.BalanceSuggest && b.Waiting == "" && len(b.Departures) == 0 && len(b.Plan.Moves) > 0 {
-		r.add(finding.Note(finding.Reassignment, next("`skiff balance status` lists them, and `skiff balance apply` starts them"),
+		r.add(finding.Note(finding.Reassignment,
+			next("`skiff balance status` lists them, and `skiff balance apply` starts them"),
 			"the balancer suggests %s, first because %s", b.Plan, b.Plan.Moves[0].Reason))
 	}
 }

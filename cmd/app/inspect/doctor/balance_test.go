@@ -34,7 +34,8 @@ func TestRemovedBrokerExitsAndCannotReturn(t *testing.T) {
 			if start > 0 {
 				c.Start(c.Broker(3))
 			}
-			if err := c.Ended(c.Broker(3)); exit.CodeOf(err) != exit.CodeRefused || !strings.Contains(err.Error(), "was removed") {
+			err := c.Ended(c.Broker(3))
+			if exit.CodeOf(err) != exit.CodeRefused || !strings.Contains(err.Error(), "was removed") {
 				t.Fatalf("broker 3 ended with %v, want a refusal", err)
 			}
 		}
@@ -58,12 +59,14 @@ func TestDoctorFollowsTheReplacementOfADeadBroker(t *testing.T) {
 		setForCluster(t, c, topicconfig.BalanceSettleMs, "1000")
 		setForCluster(t, c, topicconfig.BalanceDeadBrokerMs, "5000")
 		c.Crash(c.Broker(3))
-		checkDoctor(t, c, finding.NodeDown, "broker 3 is fenced", "the balancer suggests 2 moves", "`skiff balance apply` starts them")
+		checkDoctor(t, c, finding.NodeDown, "broker 3 is fenced",
+			"the balancer suggests 2 moves", "`skiff balance apply` starts them")
 		if text := examine(t, configOf(c.Quorum)).reportText(); strings.Contains(text, "skiff broker remove") {
 			t.Errorf("broker 3 still has replicas, but the report is %s", text)
 		}
 		setForCluster(t, c, topicconfig.BalanceMode, topicconfig.BalanceAuto)
-		checkDoctor(t, c, finding.NodeDown, "broker 3 is fenced", "run `skiff broker remove 3` if it will not return", "0 are under-replicated")
+		checkDoctor(t, c, finding.NodeDown, "broker 3 is fenced",
+			"run `skiff broker remove 3` if it will not return", "0 are under-replicated")
 	})
 }
 
@@ -77,7 +80,8 @@ func TestDoctorReportsARemovalThatIsStuck(t *testing.T) {
 			produce(t, c, "orders", n, make([]byte, 100<<10))
 		}
 		time.Sleep(5 * time.Second) // the brokers report the sizes
-		if _, err := c.Controller().RemoveBrokers(t.Context(), &controllerv1.RemoveBrokersRequest{BrokerIds: []int32{3}}); err != nil {
+		if _, err := c.Controller().RemoveBrokers(t.Context(),
+			&controllerv1.RemoveBrokersRequest{BrokerIds: []int32{3}}); err != nil {
 			t.Fatal(err)
 		}
 		c.Crash(c.Broker(2))
@@ -87,6 +91,7 @@ func TestDoctorReportsARemovalThatIsStuck(t *testing.T) {
 		if b, err := cluster.Balance(t.Context()); err != nil || len(b.Departures) != 1 || b.Departures[0].Bytes>>10 != 200 {
 			t.Errorf("the balancer's state is %+v (%v), want 200 KiB on broker 3", b, err)
 		}
-		checkDoctor(t, c, finding.NodeDown, "broker 2 is fenced", "the balancer is stuck", "broker 3 is being removed: 1 replica (100.1 KiB) left")
+		checkDoctor(t, c, finding.NodeDown, "broker 2 is fenced",
+			"the balancer is stuck", "broker 3 is being removed: 1 replica (100.1 KiB) left")
 	})
 }

@@ -45,25 +45,29 @@ func (s *brokerSurvey) addTo(r *Report) {
 	effects, later = append(effects, s.refusals()...), append(later, s.uncompactedInternalTopics()...)
 	r.add(slices.Concat(causes, byCause(append(effects, cmp.Or(s.waiting, s.leaderless()))), byCause(later))...)
 	if len(s.brokers) == 0 {
-		r.add(finding.Note(finding.NodeDown, next("start a broker, and read its log if it exits"), "no broker is registered, so clients cannot connect"))
+		r.add(finding.Note(finding.NodeDown, next("start a broker, and read its log if it exits"),
+			"no broker is registered, so clients cannot connect"))
 	}
 	r.add(s.longTransactions()...)
 	r.add(s.uncleanNote(), s.cappedMinISRNote())
 	r.add(append(s.transactionsTopicNotes(), s.thinInternalTopicNotes()...)...)
 	r.State = append(r.State, fmt.Sprintf("%d of %d brokers are active; %d of %d partitions have no leader, %d are below min.insync.replicas, %d are under-replicated",
-		active, len(s.brokers), s.image.NumLeaderless(), s.image.NumPartitions(), partitions.underMinISR.count, partitions.underReplicated))
+		active, len(s.brokers), s.image.NumLeaderless(), s.image.NumPartitions(),
+		partitions.underMinISR.count, partitions.underReplicated))
 }
 
 // causes returns at most one fault of each broker, and those of the links between the other brokers.
 func (s *brokerSurvey) causes() []*Finding {
 	var list []*Finding
 	for _, b := range s.brokers {
-		p := cmp.Or(b.expiredCertificate(s.now), s.unusableCertificate(b), b.problem(s.image), s.mixedProtocols(b), s.listenerProblem(b))
+		p := cmp.Or(b.expiredCertificate(s.now), s.unusableCertificate(b),
+			b.problem(s.image), s.mixedProtocols(b), s.listenerProblem(b))
 		if p != nil && p.Kind == finding.NodeDown && b.isAwaited(s.image) {
 			p.Step = next("%s; "+awaitedFix, p.Step)
 		}
 		if p != nil && p.Kind == finding.NodeDown && explain.IsReplaced(s.image, b.Broker) {
-			p.Step = next("it has no replicas, so run `skiff broker remove %d` if it will not return; otherwise %s", b.ID, p.Step)
+			p.Step = next("it has no replicas, so run `skiff broker remove %d` if it will not return; otherwise %s",
+				b.ID, p.Step)
 		}
 		list = append(list, p.Of(b.ID))
 	}
@@ -110,7 +114,8 @@ func (b *probedBroker) isAwaited(img *fsm.Image) bool {
 
 func (b *probedBroker) startFix() advice.Step {
 	fix := next("start it, and read its log if it exits")
-	if b.dialError != nil && client.DialFailureOf(b.dialError) != quorumv1.DialFailure_DIAL_FAILURE_REFUSED && b.health.GetExitError() == "" {
+	if b.dialError != nil && client.DialFailureOf(b.dialError) != quorumv1.DialFailure_DIAL_FAILURE_REFUSED &&
+		b.health.GetExitError() == "" {
 		fix = next("check its machine and the network to it, and whether its process hangs; if it has stopped, %s", fix)
 	}
 	fix = b.localFix.Or(fix)
@@ -126,7 +131,9 @@ func (b *probedBroker) problem(img *fsm.Image) *Finding {
 		return p
 	}
 	if b.Fenced && b.refusal != "" {
-		return finding.New(finding.Refused, next("correct that, on this broker or on another one that the message names; then start %s again", b.name()), "the controller refuses to register %s: %s", b.name(), b.refusal)
+		return finding.New(finding.Refused,
+			next("correct that, on this broker or on another one that the message names; then start %s again", b.name()),
+			"the controller refuses to register %s: %s", b.name(), b.refusal)
 	}
 	if p := cmp.Or(b.brokenDirectory(), b.livenessProblem()); p != nil {
 		return p
@@ -139,22 +146,27 @@ func (b *probedBroker) livenessProblem() *Finding {
 	const reachFix = "read its log, and check that it can reach the quorum; if all quorum nodes have moved, restart it with their new addresses"
 	switch {
 	case b.health.GetExitError() != "":
-		return finding.New(finding.NodeDown, next("correct that, then %s", b.startFix()), "%s has exited: %s", b.name(), b.health.GetExitError())
+		return finding.New(finding.NodeDown, next("correct that, then %s", b.startFix()), "%s has exited: %s",
+			b.name(), b.health.GetExitError())
 	case b.localExit != "":
 		return finding.New(finding.NodeDown, b.startFix(), "%s has exited: %s", b.name(), b.localExit)
 	case (b.Fenced || b.silent) && b.localFix.Fix == "" && b.isCutFromController():
-		return finding.New(finding.Link, next(reachFix), "%s runs, but cannot reach node %d, the active controller; %s", b.name(), b.controller, b.otherNodes())
+		return finding.New(finding.Link, next(reachFix), "%s runs, but cannot reach node %d, the active controller; %s",
+			b.name(), b.controller, b.otherNodes())
 	case b.Fenced && b.dialError != nil:
 		return finding.New(finding.NodeDown, b.startFix(), "%s is fenced and does not answer: %v", b.name(), b.dialError)
 	case b.localFix.Fix != "":
 		return finding.New(finding.NodeDown, b.startFix(), "%s does not answer", b.name())
 	case b.silent && b.dialError != nil:
-		return finding.New(finding.NodeDown, b.startFix(), "%s has sent no heartbeat for %s and does not answer: %v", b.name(), heartbeatWait, b.dialError)
+		return finding.New(finding.NodeDown, b.startFix(), "%s has sent no heartbeat for %s and does not answer: %v",
+			b.name(), heartbeatWait, b.dialError)
 	case b.silent:
-		return finding.New(finding.NotReady, next(reachFix), "%s has sent no heartbeat to node %d, the active controller, although its port is open", b.name(), b.controller)
+		return finding.New(finding.NotReady, next(reachFix),
+			"%s has sent no heartbeat to node %d, the active controller, although its port is open", b.name(), b.controller)
 	case b.Fenced:
 		return finding.New(finding.NotReady, next(reachFix),
-			"%s is fenced although its port is open; node %d, the active controller, has not unfenced it", b.name(), b.controller)
+			"%s is fenced although its port is open; node %d, the active controller, has not unfenced it",
+			b.name(), b.controller)
 	}
 	return nil
 }
@@ -174,15 +186,18 @@ func (b *probedBroker) otherNodes() string {
 // metadataProblem finds a broker that sends heartbeats, but does not learn of new topics and leaders.
 func (b *probedBroker) metadataProblem() *Finding {
 	if cause := b.current().GetMetadataError(); cause != "" {
-		return finding.New(finding.NotReady, next("read its log; if its build is older than the cluster's level, upgrade it"), "%s cannot use the metadata: %s", b.name(), cause)
+		return finding.New(finding.NotReady, next("read its log; if its build is older than the cluster's level, upgrade it"),
+			"%s cannot use the metadata: %s", b.name(), cause)
 	}
 	if b.metadataLag > metadataLagMax {
-		return finding.New(finding.NotReady, next("check the disk of its metadata log, and read its log"), "%s has had outdated metadata for %s", b.name(), human.Duration(b.metadataLag))
+		return finding.New(finding.NotReady, next("check the disk of its metadata log, and read its log"),
+			"%s has had outdated metadata for %s", b.name(), human.Duration(b.metadataLag))
 	}
 	return nil
 }
 
-// clockSkew returns a problem if a running broker has a wrong clock. Retention and the checks of timestamps depend on it.
+// clockSkew returns a problem if a running broker has a wrong clock.
+// Retention and the checks of timestamps depend on it.
 func (b *probedBroker) clockSkew() *Finding {
 	if b.Fenced || b.clockAhead.Abs() <= clockSkewMax {
 		return nil
@@ -192,7 +207,8 @@ func (b *probedBroker) clockSkew() *Finding {
 		direction = "behind"
 	}
 	return finding.New(finding.Clock, next("synchronise the clocks, for example with NTP"),
-		"the clock of %s is %s %s the clock of the active controller", b.name(), b.clockAhead.Abs().Round(100*time.Millisecond), direction)
+		"the clock of %s is %s %s the clock of the active controller",
+		b.name(), b.clockAhead.Abs().Round(100*time.Millisecond), direction)
 }
 
 // notes describes a broker without a problem.
@@ -206,7 +222,8 @@ func (b *probedBroker) notes(img *fsm.Image, now time.Time) []*Finding {
 			"%s gets no new replicas, because cordoned.log.dirs has all its directories", b.name()))
 	}
 	if b.current() == nil {
-		notes = append(notes, finding.Note(finding.Unchecked, advice.Step{}, "%s has sent no recent health report, so its disks were not checked", b.name()))
+		notes = append(notes, finding.Note(finding.Unchecked, advice.Step{},
+			"%s has sent no recent health report, so its disks were not checked", b.name()))
 	}
 	unexplained := func(p listenerProbe) bool {
 		return p.err != nil && !p.rejectsClient() && !(p.dropped() && b.connectionRefusal() != nil)

@@ -32,7 +32,8 @@ func examine(t *testing.T, cfg inspect.Config) *Report {
 	return report
 }
 
-// reportText returns what an operator sees of a report, each line in brackets. Only the first problem has its next step.
+// reportText returns what an operator sees of a report, each line in brackets.
+// Only the first problem has its next step.
 func (r *Report) reportText() string {
 	lines := slices.Clone(r.State)
 	for _, note := range r.Notes {
@@ -146,7 +147,8 @@ func TestOneClusterServesConcurrentCallsThroughFailures(t *testing.T) {
 			c.Quorum.Crash(n)
 		}
 		time.Sleep(5 * time.Second)
-		if r, err := cluster.ImageAt(t.Context(), ""); err != nil || !strings.Contains(fmt.Sprint(r.Warnings), "no controller is active") {
+		if r, err := cluster.ImageAt(t.Context(), ""); err != nil ||
+			!strings.Contains(fmt.Sprint(r.Warnings), "no controller is active") {
 			t.Errorf("without a majority: got the warnings %q (%v)", r.Warnings, err)
 		}
 	})

@@ -20,7 +20,8 @@ func (s *brokerSurvey) uncompactedInternalTopics() (list []*Finding) {
 			continue
 		}
 		if settings := topicconfig.Of(s.image, nil, t.name); settings.Delete || !settings.Compact {
-			list = append(list, finding.New(finding.Coordinator, next("run `skiff topic alter %s --config cleanup.policy=compact`", t.name),
+			list = append(list, finding.New(finding.Coordinator,
+				next("run `skiff topic alter %s --config cleanup.policy=compact`", t.name),
 				"the cleanup.policy of %s is not compact, so it loses %s to retention, or grows without limit", t.name, t.content))
 		}
 	}
@@ -45,7 +46,8 @@ func (s *brokerSurvey) thinInternalTopicNotes() (notes []*Finding) {
 			step = next("the controller adds replicas once those brokers are active, accept replicas and have room")
 		}
 		if factor < wanted {
-			notes = append(notes, finding.Note(finding.Coordinator, step, "%s has replication factor %d, although the cluster has brokers for %d", t.name, factor, wanted))
+			notes = append(notes, finding.Note(finding.Coordinator, step,
+				"%s has replication factor %d, although the cluster has brokers for %d", t.name, factor, wanted))
 		}
 	}
 	return notes
@@ -58,7 +60,8 @@ func (s *brokerSurvey) transactionsTopicNotes() (notes []*Finding) {
 		return nil
 	}
 	lacks := func(config, event string) *Finding {
-		return finding.Note(finding.Coordinator, next("run `skiff topic alter %s --config %s`", fsm.TransactionsTopic, config),
+		return finding.Note(finding.Coordinator,
+			next("run `skiff topic alter %s --config %s`", fsm.TransactionsTopic, config),
 			"%s lacks %s, so %s can tear a transaction", fsm.TransactionsTopic, config, event)
 	}
 	settings := topicconfig.Of(s.image, nil, fsm.TransactionsTopic)

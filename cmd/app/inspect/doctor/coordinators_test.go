@@ -34,12 +34,14 @@ func TestDoctorNamesInternalTopicsThatLackBrokers(t *testing.T) {
 			t.Fatal(err)
 		}
 		checkDoctor(t, c, finding.NodeDown, "broker 2")
-		if resp, err := (&kmsg.UnregisterBrokerRequest{BrokerID: 2}).RequestWith(t.Context(), c.Client().Broker(1)); err != nil || resp.ErrorCode != 0 {
+		resp, err := (&kmsg.UnregisterBrokerRequest{BrokerID: 2}).RequestWith(t.Context(), c.Client().Broker(1))
+		if err != nil || resp.ErrorCode != 0 {
 			t.Fatalf("unregister broker 2: %+v (%v)", resp, err)
 		}
 		checkDoctor(t, c, "", "") // no client has needed the topics
 		findCoordinator(t, c, 1)
-		checkDoctor(t, c, finding.Refusal, "transactional producers cannot start", "lower transaction.state.log.replication.factor")
+		checkDoctor(t, c, finding.Refusal, "transactional producers cannot start",
+			"lower transaction.state.log.replication.factor")
 		findCoordinator(t, c, 0)
 		checkDoctor(t, c, finding.Refusal, "consumer groups cannot start", "lower offsets.topic.replication.factor")
 
@@ -57,7 +59,8 @@ func TestDoctorNamesUnsafeConfigsOfInternalTopics(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		set := func(topic, key, value string) {
 			t.Helper()
-			resp, err := kadm.NewClient(c.Client()).AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: key, Value: &value}}, topic)
+			resp, err := kadm.NewClient(c.Client()).AlterTopicConfigs(t.Context(),
+				[]kadm.AlterConfig{{Name: key, Value: &value}}, topic)
 			if err != nil || resp[0].Err != nil {
 				t.Fatalf("set %s of %s: %v (%v)", key, topic, resp, err)
 			}
@@ -65,7 +68,8 @@ func TestDoctorNamesUnsafeConfigsOfInternalTopics(t *testing.T) {
 		c.CreateTopic(fsm.OffsetsTopic, 1, 1, map[string]*string{"cleanup.policy": new("compact,delete")})
 		c.CreateTopic(fsm.TransactionsTopic, 1, 1, map[string]*string{"unclean.leader.election.enable": new("true")})
 		for _, topic := range []string{fsm.OffsetsTopic, fsm.TransactionsTopic} {
-			checkDoctor(t, c, finding.Coordinator, topic+" is not compact", "skiff topic alter "+topic+" --config cleanup.policy=compact")
+			checkDoctor(t, c, finding.Coordinator, topic+" is not compact",
+				"skiff topic alter "+topic+" --config cleanup.policy=compact")
 			set(topic, "cleanup.policy", "compact")
 		}
 		checkDoctor(t, c, "", "", "--config flush.messages=1", "--config unclean.leader.election.enable=false")

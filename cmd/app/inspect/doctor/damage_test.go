@@ -19,7 +19,8 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
 )
 
-// damagedCluster has three batches in orders-0, of which the second is damaged in all replicas. Its disks are low on space.
+// damagedCluster has three batches in orders-0, of which the second is damaged in all replicas.
+// Its disks are low on space.
 func damagedCluster(t *testing.T, replicas int16) *brokerdtest.Cluster {
 	c := brokerdtest.New(t, 1, int(replicas), func(cfg *brokerd.Config) { cfg.BootID, cfg.StrayFreeBytesMin = "boot", math.MaxInt64 })
 	c.CreateTopic("orders", 1, replicas, map[string]*string{"min.insync.replicas": new(fmt.Sprint(replicas))})
@@ -52,7 +53,8 @@ func TestDoctorNamesTheFileThatRecoveryHasCutFromTheOnlyReplica(t *testing.T) {
 		b := c.Broker(1)
 		c.Crash(b)
 		c.Start(b)
-		checkDoctor(t, c, finding.GivenUp, "the recovery of orders-0 gave up offsets 1 to 2", "skiff log dump "+b.Dir, "@1-2.-1.given-up.tail")
+		checkDoctor(t, c, finding.GivenUp, "the recovery of orders-0 gave up offsets 1 to 2",
+			"skiff log dump "+b.Dir, "@1-2.-1.given-up.tail")
 	})
 }
 
@@ -63,15 +65,19 @@ func TestDoctorNamesTheWayOutWithoutAGoodCopy(t *testing.T) {
 			c := damagedCluster(t, replicas)
 			consumeAWhile(t, c)
 			checkDoctor(t, c, finding.Disk, "skiff topic trim orders --partition 0 --before", "deletes ALL records")
-			if !slices.ContainsFunc(examine(t, configOf(c.Quorum)).Problems, func(p *Finding) bool { return strings.Contains(p.Fix, blocker) }) {
+			if !slices.ContainsFunc(examine(t, configOf(c.Quorum)).Problems, func(p *Finding) bool {
+				return strings.Contains(p.Fix, blocker)
+			}) {
 				t.Errorf("no fix says %q", blocker)
 			}
 			topic, _ := c.Image().TopicByName("orders")
 			faults := []*Finding{(&Finding{Blocks: true}).Of(c.Partition("orders", 0).Replicas[0])}
-			if e := explain.Partition(explain.Facts{Image: c.Image(), Findings: faults}, topic, 0, c.Partition("orders", 0)); strings.Contains(strings.Join(e.Needs, " "), "skiff elect") {
+			e := explain.Partition(explain.Facts{Image: c.Image(), Findings: faults}, topic, 0, c.Partition("orders", 0))
+			if strings.Contains(strings.Join(e.Needs, " "), "skiff elect") {
 				t.Errorf("explain advises electing a damaged replica: %q", e.Needs)
 			}
-			if _, err := kadm.NewClient(c.Client()).DeleteRecords(t.Context(), kadm.OffsetsList{{Topic: "orders", At: 2}}.Offsets()); err != nil {
+			_, err := kadm.NewClient(c.Client()).DeleteRecords(t.Context(), kadm.OffsetsList{{Topic: "orders", At: 2}}.Offsets())
+			if err != nil {
 				t.Fatal(err)
 			}
 			if got := consumeAWhile(t, c); got != "last" {

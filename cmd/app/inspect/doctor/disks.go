@@ -31,7 +31,8 @@ func (b *probedBroker) brokenDirectory() *Finding {
 				"log directory %s of %s has failed: %s%s", d.GetPath(), b.name(), d.GetError(), when)
 		}
 		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_HUNG {
-			return finding.New(finding.Disk, next("check the device; the broker continues without a restart when the disk responds. %s", unwritableRule),
+			return finding.New(finding.Disk,
+				next("check the device; the broker continues without a restart when the disk responds. %s", unwritableRule),
 				"log directory %s of %s hangs: %s%s", d.GetPath(), b.name(), d.GetError(), when)
 		}
 	}
@@ -46,7 +47,8 @@ func (b *probedBroker) offlineReplicas(img *fsm.Image) *Finding {
 		if !failed[0].GetDenied() {
 			step = next("correct that, and check the disk; its log names any further replicas. %s", b.damageFix(img, topic, n))
 		}
-		return finding.New(finding.Disk, step, "%s cannot use its replica of %s-%d: %s", b.name(), topic, n, failed[0].GetError())
+		return finding.New(finding.Disk, step, "%s cannot use its replica of %s-%d: %s",
+			b.name(), topic, n, failed[0].GetError())
 	}
 	offline := 0
 	for id := range img.PartitionsOf(b.ID) {
@@ -55,7 +57,8 @@ func (b *probedBroker) offlineReplicas(img *fsm.Image) *Finding {
 		}
 	}
 	if offline > 0 {
-		return finding.New(finding.Disk, next("its log names the directory; free space or replace the disk, then restart the broker"),
+		return finding.New(finding.Disk,
+			next("its log names the directory; free space or replace the disk, then restart the broker"),
 			"%s has %d replicas in a failed log directory", b.name(), offline)
 	}
 	return nil
@@ -92,11 +95,13 @@ func (b *probedBroker) fullDirectory(img *fsm.Image) *Finding {
 	effect := "its replicas cannot stay in sync; it blocks no writes"
 	switch blocked, internal := b.inSyncIn(img, d); {
 	case internal > 0 && d.GetFreeBytes() < d.GetReserveBytes()/4:
-		effect = human.Count(blocked+internal, "partition") + " cannot take writes, and consumer groups cannot commit or rebalance"
+		effect = human.Count(blocked+internal, "partition") +
+			" cannot take writes, and consumer groups cannot commit or rebalance"
 	case blocked > 0:
 		effect = human.Count(blocked, "partition") + " cannot take writes"
 	}
-	return finding.New(finding.Disk, next("%s; the broker continues without a restart. %s", freeSpaceFix(img, d), unwritableRule),
+	return finding.New(finding.Disk,
+		next("%s; the broker continues without a restart. %s", freeSpaceFix(img, d), unwritableRule),
 		"log directory %s of %s is full, so %s: %s", d.GetPath(), b.name(), effect, diskUsage(d))
 }
 
@@ -106,7 +111,8 @@ func (b *probedBroker) inSyncIn(img *fsm.Image, d *quorumv1.DirectoryHealth) (or
 		p, _ := img.Partition(id)
 		topic, ok := img.Topic(id.Topic)
 		switch in := p.DirectoryOf(b.ID); {
-		case !ok || !slices.Contains(p.ISR, b.ID) || in != fsm.UnassignedDirectory && !slices.Equal(in.Bytes(), d.GetDirectoryId()):
+		case !ok || !slices.Contains(p.ISR, b.ID) ||
+			in != fsm.UnassignedDirectory && !slices.Equal(in.Bytes(), d.GetDirectoryId()):
 		case fsm.IsInternalTopic(topic.Name()):
 			internal++
 		default:
@@ -135,8 +141,8 @@ func firstFull(h *quorumv1.BrokerHealth) *quorumv1.DirectoryHealth {
 	return nil
 }
 
-// nearlyFull returns a problem for a directory that will soon reach its reserve. It also uses the last report of a broker
-// that has stopped.
+// nearlyFull returns a problem for a directory that will soon reach its reserve. It also uses the last report of a
+// broker that has stopped.
 func (b *probedBroker) nearlyFull(img *fsm.Image) *Finding {
 	if firstFull(b.current()) != nil && !b.Fenced {
 		return nil
@@ -147,7 +153,8 @@ func (b *probedBroker) nearlyFull(img *fsm.Image) *Finding {
 			if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL {
 				state = "full"
 			}
-			return finding.New(finding.Disk, freeSpaceFix(img, d), "log directory %s of %s is %s: %s", d.GetPath(), b.name(), state, diskUsage(d)).Of(b.ID)
+			return finding.New(finding.Disk, freeSpaceFix(img, d), "log directory %s of %s is %s: %s",
+				d.GetPath(), b.name(), state, diskUsage(d)).Of(b.ID)
 		}
 	}
 	return nil
@@ -170,7 +177,8 @@ func (b *probedBroker) journalNotes() (notes []*Finding) {
 }
 
 func diskUsage(d *quorumv1.DirectoryHealth) string {
-	text := fmt.Sprintf("%s of %s are free, and writes need more than %s", human.Bytes(d.GetFreeBytes()), human.Bytes(d.GetTotalBytes()), human.Bytes(d.GetReserveBytes()))
+	text := fmt.Sprintf("%s of %s are free, and writes need more than %s",
+		human.Bytes(d.GetFreeBytes()), human.Bytes(d.GetTotalBytes()), human.Bytes(d.GetReserveBytes()))
 	var topics []string
 	for _, t := range d.GetLargestTopics() {
 		topics = append(topics, fmt.Sprintf("%s (%s)", t.GetTopic(), human.Bytes(t.GetSizeBytes())))
@@ -181,8 +189,8 @@ func diskUsage(d *quorumv1.DirectoryHealth) string {
 	return text + "; the largest topics are " + strings.Join(topics, ", ")
 }
 
-// freeSpaceFix advises deleting records only if that can free enough. It never names an internal topic, because deleting
-// its records would lose committed offsets.
+// freeSpaceFix advises deleting records only if that can free enough. It never names an internal topic, because
+// deleting its records would lose committed offsets.
 func freeSpaceFix(img *fsm.Image, d *quorumv1.DirectoryHealth) advice.Step {
 	topic, largest := "", int64(0)
 	for _, t := range d.GetLargestTopics() {
@@ -192,7 +200,8 @@ func freeSpaceFix(img *fsm.Image, d *quorumv1.DirectoryHealth) advice.Step {
 	}
 	switch {
 	case d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL && d.GetFreeBytes() > 2*d.GetReserveBytes():
-		return next("a write has failed although there is space; check the inodes (`df -i %s`) and the disk quota", d.GetPath())
+		return next("a write has failed although there is space; check the inodes (`df -i %s`) and the disk quota",
+			d.GetPath())
 	case topic == "" || largest < d.GetReserveBytes()-d.GetFreeBytes():
 		return next("enlarge the disk, or find out with `du` what else fills the file system of %s; deleting the largest topics would not be enough", d.GetPath())
 	case !topicconfig.Of(img, nil, topic).Delete:

@@ -63,7 +63,8 @@ func (r *Report) add(list ...*Finding) {
 	}
 }
 
-// Examine examines the quorum, the brokers and the partitions. An unreachable cluster is a problem in the report, and not an error.
+// Examine examines the quorum, the brokers and the partitions.
+// An unreachable cluster is a problem in the report, and not an error.
 func Examine(ctx context.Context, c *inspect.Cluster) (*Report, error) {
 	r, _, err := runChecks(ctx, c, nil, sampleGroups(c, ""))
 	return r, err
@@ -79,7 +80,8 @@ func ExamineAt(ctx context.Context, c *inspect.Cluster, current *fsm.Image,
 
 // runChecks runs all checks. current is the metadata if the caller follows it, and nil otherwise. groups may be nil.
 func runChecks(ctx context.Context, c *inspect.Cluster, current *fsm.Image, groups groupCheck) (*Report, Quorum, error) {
-	status, err := diagnoseQuorum(ctx, c, c.Config().Timeout/3) // a node that hangs must not use up the time for the others
+	// A node that hangs must not use up the time for the others.
+	status, err := diagnoseQuorum(ctx, c, c.Config().Timeout/3)
 	if err != nil {
 		return nil, status, err
 	}
@@ -89,7 +91,8 @@ func runChecks(ctx context.Context, c *inspect.Cluster, current *fsm.Image, grou
 	if known := status.Reference(); known == nil || !known.Active {
 		examineWithoutController(ctx, c, status, r)
 	} else if brokers, err := fetchBrokers(ctx, c, status); err != nil {
-		p := finding.New(finding.NotReady, next("repeat the command with a longer --timeout"), "cannot check the brokers: %s", client.Reason(err))
+		p := finding.New(finding.NotReady, next("repeat the command with a longer --timeout"),
+			"cannot check the brokers: %s", client.Reason(err))
 		if p.Everything = true; client.IsDenial(err) {
 			p.Kind, p.Fix = finding.Certificate, advice.ForCredentials(err)
 		}
@@ -99,13 +102,15 @@ func runChecks(ctx context.Context, c *inspect.Cluster, current *fsm.Image, grou
 		brokers.addTo(r)
 		nameDeletions(ctx, c, brokers.image, r.Notes)
 		examineBalance(ctx, c, r)
-		faulty := slices.ContainsFunc(r.Problems, func(p *Finding) bool { return p.Blocks }) // the groups would only show its effects
+		// The groups would only show its effects.
+		faulty := slices.ContainsFunc(r.Problems, func(p *Finding) bool { return p.Blocks })
 		if _, used := brokers.image.TopicByName(fsm.OffsetsTopic); used && groups != nil && !faulty {
 			r.add(groups(ctx, brokers)...)
 		}
 	}
 	r.add(status.refusals()...)
-	slices.SortStableFunc(r.Notes, func(a, b *Finding) int { // what the brokers have observed comes before what this machine could not check
+	// what the brokers have observed comes before what this machine could not check
+	slices.SortStableFunc(r.Notes, func(a, b *Finding) int {
 		return cmp.Compare(max(a.Kind.Rank(), finding.Group.Rank()), max(b.Kind.Rank(), finding.Group.Rank()))
 	})
 	r.Healthy = len(r.Problems) == 0

@@ -25,7 +25,9 @@ func examinedQuorum(n int) Quorum {
 	s, now := quorumOf(n), time.Unix(2e9, 0)
 	for i := range s.Nodes {
 		s.Nodes[i].Response = inspect.NodeResponse{
-			Sent: now, Received: now, Status: &quorumv1.StatusResponse{Level: fsm.NewestLevel, NewestLevel: fsm.NewestLevel, TimeMs: now.UnixMilli()},
+			Sent: now, Received: now, Status: &quorumv1.StatusResponse{
+				Level: fsm.NewestLevel, NewestLevel: fsm.NewestLevel, TimeMs: now.UnixMilli(),
+			},
 		}
 	}
 	return s
@@ -56,21 +58,37 @@ func TestDoctorNamesTheCauseFirst(t *testing.T) {
 		"lost disk":              {func() { s.wipe(2) }, finding.LostDisk, "`skiff quorum replace 103`"},
 		"lost disk and one down": {func() { s.wipe(2); s.silence(1) }, finding.NoMajority, "start node 102"},
 		"two lost disks":         {func() { s.wipe(2); s.wipe(1); s.Nodes[0].DiskLow = true }, finding.NoMajority, "skiff quorum recover"},
-		"empty elsewhere":        {func() { s.wipe(2); s.Nodes[2].Address = "new:1" }, finding.LostDisk, "`skiff quorum replace 103@new:1`"},
-		"wrong cluster":          {func() { s.Nodes[2].Cluster = "Y" }, finding.WrongCluster, "mount the volume of cluster X on node 103"},
-		"full disk":              {func() { s.Nodes[2].DiskLow = true }, finding.Disk, "the disk of node 103 is nearly full"},
-		"stalled disk":           {func() { third().DiskStalled, s.Nodes[2].Ready = "disk: append", false }, finding.Disk, "node 103 is waiting for its disk"},
-		"frozen by old build":    {func() { third().NewestLevel, s.Nodes[2].Frozen = 0, true }, finding.Version, "node 103 runs an older build"},
-		"frozen":                 {func() { s.Nodes[2].Frozen = true }, finding.NotReady, "skiff log dump"},
-		"not registered":         {func() { third().NotRegistered = "no such host" }, finding.Address, "advertised.listeners"},
-		"fast clock":             {func() { third().TimeMs += 1100 }, finding.Clock, "node 103 differs most"},
-		"slow clock":             {func() { third().TimeMs -= 1100 }, finding.Clock, "node 103 differs most"},
-		"slow response":          {func() { third().TimeMs += 5000; s.Nodes[2].Response.Received = time.UnixMilli(third().GetTimeMs()) }, "", ""},
-		"expired majority":       {func() { fail(expired, 1, 2) }, finding.Certificate, "`skiff pki renew` and install the new files for node 102"},
-		"our own certificate":    {func() { fail(unknownCA, 0, 1, 2) }, finding.Certificate, "give this command a certificate"},
-		"second quorum":          {func() { third().SecondQuorum = "lineages 1/x and 2/y" }, finding.TwoQuorums, "1/x and 2/y"},
-		"two controllers":        {func() { s.Nodes[2].Active, s.Nodes[2].Lineage = true, "2/y" }, finding.TwoQuorums, "1/x, and node 103 at c3:9093 controls lineage 2/y"},
-		"rolled back":            {func() { third().RolledBack = "broker 1 is ahead" }, finding.RolledBack, "recover --voters 101@c1:9093,102@c2:9093,103@c3:9093 --dry-run"},
+		"empty elsewhere": {func() {
+			s.wipe(2)
+			s.Nodes[2].Address = "new:1"
+		}, finding.LostDisk, "`skiff quorum replace 103@new:1`"},
+		"wrong cluster": {func() { s.Nodes[2].Cluster = "Y" }, finding.WrongCluster, "mount the volume of cluster X on node 103"},
+		"full disk":     {func() { s.Nodes[2].DiskLow = true }, finding.Disk, "the disk of node 103 is nearly full"},
+		"stalled disk": {func() {
+			third().DiskStalled, s.Nodes[2].Ready = "disk: append", false
+		}, finding.Disk, "node 103 is waiting for its disk"},
+		"frozen by old build": {func() {
+			third().NewestLevel, s.Nodes[2].Frozen = 0, true
+		}, finding.Version, "node 103 runs an older build"},
+		"frozen":         {func() { s.Nodes[2].Frozen = true }, finding.NotReady, "skiff log dump"},
+		"not registered": {func() { third().NotRegistered = "no such host" }, finding.Address, "advertised.listeners"},
+		"fast clock":     {func() { third().TimeMs += 1100 }, finding.Clock, "node 103 differs most"},
+		"slow clock":     {func() { third().TimeMs -= 1100 }, finding.Clock, "node 103 differs most"},
+		"slow response": {func() {
+			third().TimeMs += 5000
+			s.Nodes[2].Response.Received = time.UnixMilli(third().GetTimeMs())
+		}, "", ""},
+		"expired majority": {func() {
+			fail(expired, 1, 2)
+		}, finding.Certificate, "`skiff pki renew` and install the new files for node 102"},
+		"our own certificate": {func() { fail(unknownCA, 0, 1, 2) }, finding.Certificate, "give this command a certificate"},
+		"second quorum":       {func() { third().SecondQuorum = "lineages 1/x and 2/y" }, finding.TwoQuorums, "1/x and 2/y"},
+		"two controllers": {func() {
+			s.Nodes[2].Active, s.Nodes[2].Lineage = true, "2/y"
+		}, finding.TwoQuorums, "1/x, and node 103 at c3:9093 controls lineage 2/y"},
+		"rolled back": {func() {
+			third().RolledBack = "broker 1 is ahead"
+		}, finding.RolledBack, "recover --voters 101@c1:9093,102@c2:9093,103@c3:9093 --dry-run"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s = examinedQuorum(3)
@@ -242,7 +260,9 @@ func TestDoctorRemembersTheCertificateOfAStoppedBroker(t *testing.T) {
 	}{
 		{&quorumv1.ListenerCertificate{ExpiresMs: now.UnixMilli() - 1}, refused, finding.Certificate, "expired at"},
 		{&quorumv1.ListenerCertificate{ReloadError: "unknown authority"}, refused, finding.Certificate, "unknown authority"},
-		{&quorumv1.ListenerCertificate{ReloadError: "unknown authority"}, errors.New("timeout"), finding.NodeDown, "timeout\ncheck its machine and the network"},
+		{&quorumv1.ListenerCertificate{
+			ReloadError: "unknown authority",
+		}, errors.New("timeout"), finding.NodeDown, "timeout\ncheck its machine and the network"},
 		{&quorumv1.ListenerCertificate{ExpiresMs: now.UnixMilli() + 1}, refused, finding.NodeDown, "does not answer"},
 	} {
 		b := &probedBroker{Broker: &fsm.Broker{ID: 2, Fenced: true}, dialError: c.dialError, healthAge: time.Hour}
@@ -287,15 +307,18 @@ func checkCause(t *testing.T, list []*Finding, kind finding.Kind, text string) {
 func TestAdviceDuringAReplacement(t *testing.T) {
 	s := examinedQuorum(3)
 	s.Changes = []inspect.MemberChange{
-		{ID: 103, Directory: "disk2", Address: "c3:9093", Role: "voter", Leaving: true}, {ID: 103, Directory: "new", Address: "new:1", Role: "learner"},
+		{ID: 103, Directory: "disk2", Address: "c3:9093", Role: "voter", Leaving: true},
+		{ID: 103, Directory: "new", Address: "new:1", Role: "learner"},
 	}
-	checkCause(t, s.problems(), finding.NotReady, "`skiff quorum replace 103@new:1`; to keep the old node, run `skiff quorum replace 103@c3:9093`")
+	checkCause(t, s.problems(), finding.NotReady,
+		"`skiff quorum replace 103@new:1`; to keep the old node, run `skiff quorum replace 103@c3:9093`")
 
 	// Without a controller, the learner must not look like a node with the wrong directory.
 	s = examinedQuorum(3)
 	s.silence(1)
 	s.ActiveID, s.Nodes[0].Active, s.Nodes[2].Directory, s.Nodes[2].Role = -1, false, "new", "learner"
-	checkCause(t, s.problems(), finding.NoMajority, "node 102 does not answer; the replacement of node 103 does not vote yet")
+	checkCause(t, s.problems(), finding.NoMajority,
+		"node 102 does not answer; the replacement of node 103 does not vote yet")
 
 	// A learner at the voter's address shows that the old disk is gone. With a second lost disk, no controller will come.
 	s.wipe(1)

@@ -85,7 +85,8 @@ func addHistory(ctx context.Context, c *inspect.Cluster, facts *explain.Facts, q
 		facts.Fencings, err = c.Registrations(ctx, facts.Image, []int32{*q.Broker})
 		return err
 	}
-	history, err := c.Events(ctx, inspect.UpTo(facts.Image, &quorumv1.HistoryRequest{Topic: q.Topic, PartitionId: q.Partition, Newest: StoryEvents}))
+	history, err := c.Events(ctx,
+		inspect.UpTo(facts.Image, &quorumv1.HistoryRequest{Topic: q.Topic, PartitionId: q.Partition, Newest: StoryEvents}))
 	if facts.Events = history.List; err == nil {
 		facts.Fencings, err = c.Fencings(ctx, facts.Image)
 	}
@@ -100,7 +101,8 @@ func ExplainPartitions(facts explain.Facts, t *fsm.Topic, partition *int32) (lis
 		}
 	}
 	if len(list) == 0 {
-		return nil, exit.Failed("skiff topic describe "+t.Name(), "topic %s has %d partitions; partition %d does not exist", t.Name(), t.NumPartitions(), *partition)
+		return nil, exit.Failed("skiff topic describe "+t.Name(),
+			"topic %s has %d partitions; partition %d does not exist", t.Name(), t.NumPartitions(), *partition)
 	}
 	return list, nil
 }
@@ -125,7 +127,8 @@ func explainMissing(ctx context.Context, c *inspect.Cluster, img *fsm.Image, q Q
 		if _, ok := groups[topic]; ok {
 			e.Needs = append(e.Needs, "a consumer group has this name: skiff explain group "+topic)
 		} else if err != nil {
-			e.Needs = append(e.Needs, "could not check for a consumer group with this name, because a broker did not respond: skiff group list")
+			e.Needs = append(e.Needs,
+				"could not check for a consumer group with this name, because a broker did not respond: skiff group list")
 		}
 		results, err := admin.ValidateCreateTopics(ctx, q.NewPartitions, q.NewReplicas, nil, topic)
 		if err != nil {
@@ -133,7 +136,8 @@ func explainMissing(ctx context.Context, c *inspect.Cluster, img *fsm.Image, q Q
 		}
 		for _, a := range results {
 			if a.Err == nil {
-				e.Needs = append(e.Needs, fmt.Sprintf("it can be created with %d partitions and %d replicas: skiff topic create %s", a.NumPartitions, a.ReplicationFactor, topic))
+				e.Needs = append(e.Needs, fmt.Sprintf("it can be created with %d partitions and %d replicas: skiff topic create %s",
+					a.NumPartitions, a.ReplicationFactor, topic))
 				continue
 			}
 			e.Because = append(e.Because, fmt.Sprintf("it cannot be created: %s", advice.KafkaMessage(a.Err, a.ErrMessage)))
@@ -143,8 +147,8 @@ func explainMissing(ctx context.Context, c *inspect.Cluster, img *fsm.Image, q Q
 	return e, warnings, err
 }
 
-// liveDetails fetches the details that only the active controller has. It returns nil if there is no such controller or if it
-// does not respond: an explanation must work then, too.
+// liveDetails fetches the details that only the active controller has. It returns nil if there is no such controller or
+// if it does not respond: an explanation must work then, too.
 func liveDetails(ctx context.Context, c *inspect.Cluster, req *controllerv1.DiagnoseRequest) *controllerv1.DiagnoseResponse {
 	ctx, cancel := inspect.WithCatchUpTimeout(ctx, c.Config().Timeout)
 	defer cancel()

@@ -54,7 +54,8 @@ func checkExplain(t *testing.T, c *brokerdtest.Cluster, text string, q Question)
 	cluster := inspect.New(configOf(c.Quorum))
 	defer cluster.Close()
 	r, err := Explain(t.Context(), cluster, q)
-	if list := r.Value; err != nil || len(list) != 1 || list[0].Healthy || !strings.Contains(fmt.Sprint(list[0].Because), text) {
+	list := r.Value
+	if err != nil || len(list) != 1 || list[0].Healthy || !strings.Contains(fmt.Sprint(list[0].Because), text) {
 		t.Errorf("explain %+v: got %+v (%v), want %q", q, r, err, text)
 	}
 }
@@ -64,7 +65,8 @@ func produce(t *testing.T, c *brokerdtest.Cluster, topic string, partition int32
 	cl := c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 	defer cl.Close()
-	if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Partition: partition, Value: value}).FirstErr(); err != nil {
+	err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Partition: partition, Value: value}).FirstErr()
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -76,13 +78,15 @@ func TestDoctorNamesACutLinkBeforeTheISRShrinks(t *testing.T) {
 		c := replicatedCluster(t, 1, nil)
 		checkDoctor(t, c, "", "", "0 are below min.insync.replicas, 0 are under-replicated")
 		c.Quorum.Net.Cut("b3", "b2")
-		checkDoctor(t, c, finding.Link, "broker 3 at b3:9092", "broker 3 cannot", "broker 2 at b2:9092", "0 are under-replicated")
+		checkDoctor(t, c, finding.Link, "broker 3 at b3:9092",
+			"broker 3 cannot", "broker 2 at b2:9092", "0 are under-replicated")
 		for n := range int32(3) { // a follower that lacks no record stays in the ISR
 			produce(t, c, "orders", n, nil)
 		}
 		time.Sleep(30 * time.Second)
 		const cause = "broker 3 cannot connect to broker 2 at b2:9092"
-		checkDoctor(t, c, finding.Link, "cannot connect", cause, "2 are below min.insync.replicas, 2 are under-replicated", "refuse writes with acks=all")
+		checkDoctor(t, c, finding.Link, "cannot connect",
+			cause, "2 are below min.insync.replicas, 2 are under-replicated", "refuse writes with acks=all")
 		checkExplain(t, c, cause, Question{Topic: fmt.Sprint("orders-", ledBy(t, c, 2))})
 		checkExplain(t, c, cause, Question{Broker: new(int32(2))})
 		c.Quorum.Net.Heal("b3", "b2")
@@ -109,7 +113,8 @@ func TestDoctorNamesALogThatCannotBeReadAndItsAdviceRepairsIt(t *testing.T) {
 			t.Fatalf("cannot damage one segment of %q", segments)
 		}
 		read()
-		checkDoctor(t, c, finding.Disk, "damaged at offset 0", filepath.Base(filepath.Dir(segments[0])), "at least min.insync.replicas")
+		checkDoctor(t, c, finding.Disk, "damaged at offset 0",
+			filepath.Base(filepath.Dir(segments[0])), "at least min.insync.replicas")
 
 		lower := []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("2")}}
 		if _, err := kadm.NewClient(c.Client()).AlterTopicConfigs(t.Context(), lower, "orders"); err != nil {
@@ -149,7 +154,8 @@ func TestDoctorNamesTheLinkToTheController(t *testing.T) {
 		c := replicatedCluster(t, 3, nil)
 		active := c.Quorum.Active()
 		c.Quorum.Net.Cut("b2", active.Name)
-		checkDoctor(t, c, finding.Link, fmt.Sprintf("broker 2 runs, but cannot reach node %d, the active controller; it reaches the quorum nodes", active.ID))
+		checkDoctor(t, c, finding.Link, fmt.Sprintf(
+			"broker 2 runs, but cannot reach node %d, the active controller; it reaches the quorum nodes", active.ID))
 		c.Quorum.Net.Heal("b2", active.Name)
 		checkDoctor(t, c, "", "")
 	})
@@ -263,11 +269,13 @@ func TestAFollowerThatKeepsFailingIsInTheLogTheMetricsAndDoctor(t *testing.T) {
 		produce(t, c, "orders", 0, []byte("intact"))
 		repair := replaceInLogs(t, leader.Dir, "intact", "broken")
 		c.Start(follower)
-		checkDoctor(t, c, finding.Disk, fmt.Sprintf("broker %d cannot use its replica of orders-0: damaged at offset 0", leader.ID))
+		checkDoctor(t, c, finding.Disk,
+			fmt.Sprintf("broker %d cannot use its replica of orders-0: damaged at offset 0", leader.ID))
 		if n := follower.Status().Replicas.FetchFailing; n != 1 {
 			t.Errorf("the metric counts %d failing partitions", n)
 		}
-		if text, err := os.ReadFile(log.Name()); err != nil || bytes.Count(text, []byte("partition fetch keeps failing: partition=orders-0")) != 1 {
+		if text, err := os.ReadFile(log.Name()); err != nil ||
+			bytes.Count(text, []byte("partition fetch keeps failing: partition=orders-0")) != 1 {
 			t.Errorf("want one warning (%v):\n%s", err, text)
 		}
 		repair()
@@ -295,10 +303,12 @@ func replaceInLogs(t *testing.T, dir, old, replacement string) (undo func()) {
 func throttle(t *testing.T, c *brokerdtest.Cluster, topic string, broker int32) {
 	t.Helper()
 	admin := kadm.NewClient(c.Client())
-	if _, err := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "follower.replication.throttled.replicas", Value: new("*")}}, topic); err != nil {
+	if _, err := admin.AlterTopicConfigs(t.Context(),
+		[]kadm.AlterConfig{{Name: "follower.replication.throttled.replicas", Value: new("*")}}, topic); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "follower.replication.throttled.rate", Value: new("1")}}, broker); err != nil {
+	if _, err := admin.AlterBrokerConfigs(t.Context(),
+		[]kadm.AlterConfig{{Name: "follower.replication.throttled.rate", Value: new("1")}}, broker); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -320,12 +330,16 @@ func TestDoctorFindsReplicasAndMovesThatDoNotCatchUp(t *testing.T) {
 		c.Start(follower)
 		time.Sleep(5 * time.Second)
 		checkCause(t, examine(t, configOf(c.Quorum)).Problems, "", "")
-		checkDoctor(t, c, finding.Replication, fmt.Sprintf("1 replicas of broker %d are not in their ISR, for example orders-0: its fetches succeed", follower.ID), "1 are under-replicated")
-		checkDoctor(t, c, "", "") // it catches up first; a throttled follower would hold the high watermark, and so hide the lag of the move
+		checkDoctor(t, c, finding.Replication,
+			fmt.Sprintf("1 replicas of broker %d are not in their ISR, for example orders-0: its fetches succeed", follower.ID),
+			"1 are under-replicated")
+		// It catches up first; a throttled follower would hold the high watermark, and so hide the lag of the move.
+		checkDoctor(t, c, "", "")
 
 		var move kadm.AlterPartitionAssignmentsReq
 		move.Assign("orders", 0, []int32{replicas[0], target})
-		if resp, err := kadm.NewClient(c.Client()).AlterPartitionAssignments(t.Context(), move); err != nil || resp.Error() != nil {
+		resp, err := kadm.NewClient(c.Client()).AlterPartitionAssignments(t.Context(), move)
+		if err != nil || resp.Error() != nil {
 			t.Fatal(err, resp.Error())
 		}
 		for range 25 { // faster than the throttle; its second transfer, after 10 s, may still reduce the lag
@@ -336,7 +350,8 @@ func TestDoctorFindsReplicasAndMovesThatDoNotCatchUp(t *testing.T) {
 		if len(report.Problems) == 0 {
 			t.Fatal(report, c.Describe())
 		}
-		checkCause(t, report.Problems[len(report.Problems)-1:], finding.Reassignment, fmt.Sprintf("1 partition to broker %d makes no progress", target))
+		checkCause(t, report.Problems[len(report.Problems)-1:], finding.Reassignment,
+			fmt.Sprintf("1 partition to broker %d makes no progress", target))
 	})
 }
 
@@ -387,7 +402,8 @@ func TestDoctorFindsARollback(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		n.Dir = backup
 		q.Start(n)
-		checkDoctor(t, c, finding.RolledBack, "`skiff quorum recover --voters 101@c1:9093 --dry-run`", "waiting for a controller: 1]")
+		checkDoctor(t, c, finding.RolledBack, "`skiff quorum recover --voters 101@c1:9093 --dry-run`",
+			"waiting for a controller: 1]")
 	})
 }
 
@@ -398,7 +414,8 @@ func TestDoctorNamesPartitionsWithFewerReplicasThanMinISR(t *testing.T) {
 		c.CreateTopic("orders", 1, 2, nil)
 		c.CreateTopic("clicks", 3, 1, nil)
 		c.CreateTopic("scratch", 1, 1, map[string]*string{"min.insync.replicas": new("1")})
-		if _, err := kadm.NewClient(c.Client()).AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("2")}}); err != nil {
+		if _, err := kadm.NewClient(c.Client()).AlterBrokerConfigs(t.Context(),
+			[]kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("2")}}); err != nil {
 			t.Fatal(err)
 		}
 		checkDoctor(t, c, "", "", "3 partitions have fewer replicas than min.insync.replicas", "for example clicks-0")

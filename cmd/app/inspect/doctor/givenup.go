@@ -26,7 +26,8 @@ func givenUpProblem(broker int32, h *quorumv1.BrokerHealth) *Finding {
 		what = fmt.Sprintf("a disk fault or a power failure has damaged its only replica, and broker %d has kept the valid batches behind the damage", broker)
 	} else if r.GetLastOffset() < r.GetFirstOffset() {
 		what = "a damaged journal or a missing replica may have had more acknowledged records than the new leader"
-		fix = next("note the offset; a replica that returns saves such records, and otherwise produce them again from their source")
+		fix = next(
+			"note the offset; a replica that returns saves such records, and otherwise produce them again from their source")
 	} else if !r.GetKept() {
 		what = fmt.Sprintf("they were committed, but broker %d had lost them when it became the leader", broker)
 		fix = advice.Step{Fix: "note the offsets, and produce the records again from their source; flush.messages=1 protects a topic from power failures; " +
@@ -56,7 +57,8 @@ func (s *brokerSurvey) uncleanNote() *Finding {
 	var elected partitionTally
 	for topic := range s.image.Topics() {
 		for n, p := range topic.Partitions() {
-			if p.UncleanEpoch > 0 && p.UncleanEpoch == p.LeaderEpoch && len(p.Replicas) > 1 && !topicconfig.Of(s.image, nil, topic.Name()).Durable {
+			if p.UncleanEpoch > 0 && p.UncleanEpoch == p.LeaderEpoch &&
+				len(p.Replicas) > 1 && !topicconfig.Of(s.image, nil, topic.Name()).Durable {
 				elected = elected.with(topic.Name(), n)
 			}
 		}

@@ -16,12 +16,14 @@ import (
 // groupNotesMax is the number of groups that get a note of their own.
 const groupNotesMax = 10
 
-// GroupNotes returns the notes for a result of [groups.Monitor.List], the most urgent first. topic is as for [lag.Summaries].
+// GroupNotes returns the notes for a result of [groups.Monitor.List], the most urgent first.
+// topic is as for [lag.Summaries].
 func GroupNotes(r inspect.Result[[]lag.Group], err error, topic string) (notes []*Finding) {
 	list := slices.DeleteFunc(lag.Summaries(r.Value, topic), func(s lag.Summary) bool { return !s.Problem })
 	slices.SortFunc(list, lag.ProblemsFirst)
 	for _, s := range list[:min(len(list), groupNotesMax)] {
-		notes = append(notes, r.Value[slices.IndexFunc(r.Value, func(g lag.Group) bool { return g.Group == s.Group })].Finding())
+		notes = append(notes,
+			r.Value[slices.IndexFunc(r.Value, func(g lag.Group) bool { return g.Group == s.Group })].Finding())
 	}
 	all := next("see `skiff group list`")
 	if len(list) > groupNotesMax {
@@ -46,10 +48,12 @@ func sampleGroups(c *inspect.Cluster, topic string) groupCheck {
 		defer cancel()
 		brokers := reachedBrokers(c, s)
 		defer brokers.Close()
-		r, err := groups.NewMonitor(brokers, func(context.Context) *fsm.Image { return s.image }).ListWithAges(ctx, func(*lag.Offset, time.Time) bool { return true })
+		r, err := groups.NewMonitor(brokers, func(context.Context) *fsm.Image { return s.image }).ListWithAges(ctx,
+			func(*lag.Offset, time.Time) bool { return true })
 		for i := range r.Value { // one sample cannot show that a rebalance is short
 			if d := &r.Value[i].Diagnosis; d.Condition == lag.Rebalancing && !d.Problem {
-				d.Problem, d.Step = true, next("if that lasts, run %s, which watches it and gives the next step", r.Value[i].Command("explain group", ""))
+				d.Problem, d.Step = true, next("if that lasts, run %s, which watches it and gives the next step",
+					r.Value[i].Command("explain group", ""))
 			}
 		}
 		return GroupNotes(r, err, topic)

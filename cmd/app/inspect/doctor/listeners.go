@@ -53,13 +53,15 @@ func (b *probedBroker) expiredCertificate(now time.Time) *Finding {
 }
 
 func expiredProblem(holder, listener string, expires time.Time) *Finding {
-	p := finding.New(finding.Certificate, next("check the clocks; then run `skiff pki renew` and install the new files for %s", holder),
+	p := finding.New(finding.Certificate,
+		next("check the clocks; then run `skiff pki renew` and install the new files for %s", holder),
 		"the certificate of %s on listener %s expired at %s", holder, listener, expires.UTC().Format(time.RFC3339))
 	p.Level = finding.LevelFailure
 	return p
 }
 
-// unusableCertificate returns a problem if its certificate keeps a broker from the quorum, so that it cannot report the cause.
+// unusableCertificate returns a problem if its certificate keeps a broker from the quorum, so that it cannot report the
+// cause.
 func (s *brokerSurvey) unusableCertificate(b *probedBroker) *Finding {
 	if !b.Fenced && !b.silent && b.localFix.Fix == "" || b.HeldFenced() {
 		return nil
@@ -87,8 +89,8 @@ func (s *brokerSurvey) deniedName(b *probedBroker) string {
 	return ""
 }
 
-// stoppedWithBadCertificate returns a problem if the last report of a stopped broker has an invalid certificate. It may not
-// start again with that one.
+// stoppedWithBadCertificate returns a problem if the last report of a stopped broker has an invalid certificate. It may
+// not start again with that one.
 func (b *probedBroker) stoppedWithBadCertificate(now time.Time) *Finding {
 	if client.DialFailureOf(b.dialError) != quorumv1.DialFailure_DIAL_FAILURE_REFUSED || b.health.GetExitError() != "" {
 		return nil
@@ -99,7 +101,8 @@ func (b *probedBroker) stoppedWithBadCertificate(now time.Time) *Finding {
 			trouble = "the certificate expired at " + expires.UTC().Format(time.RFC3339)
 		}
 		if trouble != "" {
-			return finding.New(finding.Certificate, next("install a valid certificate of the cluster's CA, then %s", b.startFix()),
+			return finding.New(finding.Certificate,
+				next("install a valid certificate of the cluster's CA, then %s", b.startFix()),
 				"%s is down, and last reported invalid certificate files for listener %s: %s", b.name(), c.GetListener(), trouble)
 		}
 	}
@@ -119,37 +122,46 @@ func (s *brokerSurvey) listenerProblem(b *probedBroker) *Finding {
 			continue // the broker reports the cause
 		}
 		if errors.Is(p.err, errOtherBroker) && (s.worksElsewhere(p.Name) || s.isClientListener(p.Name)) {
-			return finding.New(finding.Address, next("check its advertised.listeners, and where DNS or a proxy sends that address; each broker needs its own"),
+			return finding.New(finding.Address,
+				next("check its advertised.listeners, and where DNS or a proxy sends that address; each broker needs its own"),
 				"%s advertises %s for listener %s, but %v", b.name(), p.Address(), p.Name, p.err)
 		}
 		if p.smallOnly {
-			return finding.New(finding.Address, next("check the MTU, the packet loss and the bandwidth between this machine and %s", p.Address()),
-				"listener %s of %s responds to a small request, but not to one of %d bytes: %v", p.Name, b.name(), probeBytes, p.err)
+			return finding.New(finding.Address,
+				next("check the MTU, the packet loss and the bandwidth between this machine and %s", p.Address()),
+				"listener %s of %s responds to a small request, but not to one of %d bytes: %v",
+				p.Name, b.name(), probeBytes, p.err)
 		}
 		if p.err == nil || !s.worksElsewhere(p.Name) && (p.rejectsClient() || !s.isClientListener(p.Name)) {
 			continue
 		}
-		return cmp.Or(certificateProblem("this command", b.name(), client.DialFailureOf(p.err), fmt.Sprintf("listener %s at %s: %v", p.Name, p.Address(), p.err)),
-			finding.New(finding.Address, next("check %s, and advertised.listeners of %s", networkChecks(p.Address(), client.DialFailureOf(p.err), p.connected), b.name()),
-				"%s runs, but clients on this machine cannot reach its listener %s at %s: %v", b.name(), p.Name, p.Address(), p.err))
+		return cmp.Or(certificateProblem("this command",
+			b.name(), client.DialFailureOf(p.err), fmt.Sprintf("listener %s at %s: %v", p.Name, p.Address(), p.err)),
+			finding.New(finding.Address, next("check %s, and advertised.listeners of %s",
+				networkChecks(p.Address(), client.DialFailureOf(p.err), p.connected), b.name()),
+				"%s runs, but clients on this machine cannot reach its listener %s at %s: %v",
+				b.name(), p.Name, p.Address(), p.err))
 	}
 	return nil
 }
 
-// mixedProtocols returns a problem if a listener of a broker has another security protocol than on most brokers. A client
-// uses one protocol for all of them. The listener may be in the middle of a rolling change, but clients fail then too.
+// mixedProtocols returns a problem if a listener of a broker has another security protocol than on most brokers. A
+// client uses one protocol for all of them.
+// The listener may be in the middle of a rolling change, but clients fail then too.
 func (s *brokerSurvey) mixedProtocols(b *probedBroker) *Finding {
 	for _, l := range b.Listeners {
 		with := map[int32][]int32{}
 		for _, other := range s.brokers {
-			if i := slices.IndexFunc(other.Listeners, func(o fsm.Listener) bool { return o.Name == l.Name }); i >= 0 && other.Active() {
+			i := slices.IndexFunc(other.Listeners, func(o fsm.Listener) bool { return o.Name == l.Name })
+			if i >= 0 && other.Active() {
 				with[other.Listeners[i].SecurityProtocol] = append(with[other.Listeners[i].SecurityProtocol], other.ID)
 			}
 		}
 		for _, protocol := range slices.Sorted(maps.Keys(with)) {
 			if b.Active() && protocol != l.SecurityProtocol && len(with[protocol]) >= len(with[l.SecurityProtocol]) {
 				return finding.New(finding.Address, next("give that listener one protocol in listener.security.protocol.map of all brokers, and restart those that you change"),
-					"listener %s uses %s on %s, but %s on the brokers %s", l.Name, protocolNames[l.SecurityProtocol], b.name(), protocolNames[protocol], inspect.IDs(with[protocol]))
+					"listener %s uses %s on %s, but %s on the brokers %s",
+					l.Name, protocolNames[l.SecurityProtocol], b.name(), protocolNames[protocol], inspect.IDs(with[protocol]))
 			}
 		}
 	}

@@ -22,7 +22,9 @@ func TestAPacedMoveShowsItsProgressAndIsNoProblem(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("orders", 1, 1, nil)
 		leader, admin := c.Partition("orders", 0).Leader, kadm.NewClient(c.Client())
-		limits := []kadm.AlterConfig{{Name: topicconfig.ReassignmentRate, Value: new("1048576")}, {Name: topicconfig.ReassignmentCopies, Value: new("1")}}
+		limits := []kadm.AlterConfig{
+			{Name: topicconfig.ReassignmentRate, Value: new("1048576")}, {Name: topicconfig.ReassignmentCopies, Value: new("1")},
+		}
 		if _, err := admin.AlterBrokerConfigs(t.Context(), limits, leader); err != nil {
 			t.Fatal(err)
 		}
@@ -40,10 +42,12 @@ func TestAPacedMoveShowsItsProgressAndIsNoProblem(t *testing.T) {
 		if err != nil || len(moves.Warnings) > 0 || len(moves.Value) != 1 || moves.Value[0].SecondsLeft == nil {
 			t.Fatalf("the moves are %+v (%v)", moves, err)
 		}
-		if m := moves.Value[0]; *m.SecondsLeft < 5 || *m.SecondsLeft > 25 || !strings.Contains(m.Reason, "reassignment of 1 partition") {
+		m := moves.Value[0]
+		if *m.SecondsLeft < 5 || *m.SecondsLeft > 25 || !strings.Contains(m.Reason, "reassignment of 1 partition") {
 			t.Errorf("%d s are left, want about 14; the reason is %q", *m.SecondsLeft, m.Reason)
 		}
-		if waits := strings.Join(moves.Value[0].Waits, "; "); strings.Count(waits, "is copying from") != 1 || !strings.Contains(waits, "its turn comes after") {
+		waits := strings.Join(moves.Value[0].Waits, "; ")
+		if strings.Count(waits, "is copying from") != 1 || !strings.Contains(waits, "its turn comes after") {
 			t.Errorf("one replica copies and one waits, but the move waits for %s", waits)
 		}
 		topics, err := cluster.Topics(t.Context())
@@ -56,7 +60,9 @@ func TestAPacedMoveShowsItsProgressAndIsNoProblem(t *testing.T) {
 func TestACopyThatWaitsForItsTurnIsNotStalled(t *testing.T) {
 	s := &brokerSurvey{}
 	for id, stalled := range []time.Duration{0, 0, time.Hour, time.Hour} {
-		s.brokers = append(s.brokers, &probedBroker{Broker: &fsm.Broker{ID: int32(id)}, health: &quorumv1.BrokerHealth{MoveStalledMs: stalled.Milliseconds()}})
+		s.brokers = append(s.brokers, &probedBroker{
+			Broker: &fsm.Broker{ID: int32(id)}, health: &quorumv1.BrokerHealth{MoveStalledMs: stalled.Milliseconds()},
+		})
 	}
 	for _, c := range []struct {
 		copies  map[copyRoute]bool

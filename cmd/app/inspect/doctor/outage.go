@@ -24,7 +24,8 @@ func examineWithoutController(ctx context.Context, c *inspect.Cluster, status Qu
 	waiting, err := status.waitingBrokers(ctx, c.QuorumClient())
 	switch {
 	case len(waiting) > 0:
-		r.State = append(r.State, "these brokers have a copy of the metadata and are waiting for a controller: "+inspect.IDs(waiting))
+		r.State = append(r.State,
+			"these brokers have a copy of the metadata and are waiting for a controller: "+inspect.IDs(waiting))
 	case err != nil:
 		r.State = append(r.State, "cannot read which brokers are waiting for a controller: "+client.Reason(err))
 	}
@@ -32,7 +33,8 @@ func examineWithoutController(ctx context.Context, c *inspect.Cluster, status Qu
 	if known == nil {
 		allEmpty := !slices.ContainsFunc(status.Nodes, func(n inspect.Node) bool { return n.Silent() || n.State == inspect.NodePrepared })
 		if allEmpty && len(waiting) > 0 {
-			r.Problems = slices.DeleteFunc(r.Problems, func(p *Finding) bool { return p.Kind == finding.NotReady }) // it advises an init
+			// It advises an init.
+			r.Problems = slices.DeleteFunc(r.Problems, func(p *Finding) bool { return p.Kind == finding.NotReady })
 			r.Problems = byCause(append(r.Problems, finding.New(finding.NoMajority,
 				next("%s; otherwise keep the brokers running and follow %s", mountFix, recoveryPage),
 				"the quorum nodes have lost their disks: they are empty, but brokers of an existing cluster connect to them")))

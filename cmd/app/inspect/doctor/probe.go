@@ -125,17 +125,20 @@ func probeListener(ctx context.Context, cfg inspect.Config, p *listenerProbe, si
 		}
 	}
 	req := &kmsg.ApiVersionsRequest{
-		Version: 5, ClientSoftwareName: "skiff", ClientSoftwareVersion: strings.Repeat("0", size), ClusterID: &p.clusterID, NodeID: p.broker,
+		Version: 5, ClientSoftwareName: "skiff", ClientSoftwareVersion: strings.Repeat("0", size),
+		ClusterID: &p.clusterID, NodeID: p.broker,
 	}
 	resp, err := wire.NewConn(conn, wire.Options{ClientID: inspect.DoctorClientID}).Request(ctx, req)
-	if versions, ok := resp.(*kmsg.ApiVersionsResponse); ok && err == nil && versions.ErrorCode == kerr.RebootstrapRequired.Code {
+	versions, ok := resp.(*kmsg.ApiVersionsResponse)
+	if ok && err == nil && versions.ErrorCode == kerr.RebootstrapRequired.Code {
 		return errOtherBroker
 	}
 	return tlsfiles.Explain(err)
 }
 
-// handshake verifies the listener's certificate. Unless the listener is the command's own, it stops without a connection
-// or an error if the broker would not accept this command's certificate, because the broker would count a failed login.
+// handshake verifies the listener's certificate. Unless the listener is the command's own, it stops without a
+// connection or an error if the broker would not accept this command's certificate, because the broker would count a
+// failed login.
 func (p *listenerProbe) handshake(ctx context.Context, store *tlsfiles.Store, raw net.Conn) (net.Conn, error) {
 	settings := store.ClientConfig(p.Host)
 	verify, certificate := settings.VerifyConnection, settings.GetClientCertificate

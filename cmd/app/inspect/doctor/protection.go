@@ -68,7 +68,8 @@ const (
 	CertificateNotReloaded = "reload failed"
 )
 
-// ReadProtection reads the security settings that the nodes report. img is the current metadata. It needs Describe on the cluster.
+// ReadProtection reads the security settings that the nodes report. img is the current metadata.
+// It needs Describe on the cluster.
 func ReadProtection(ctx context.Context, c *inspect.Cluster, img *fsm.Image) (Protection, error) {
 	if err := c.Identify(ctx); err != nil {
 		return Protection{}, err
@@ -76,7 +77,8 @@ func ReadProtection(ctx context.Context, c *inspect.Cluster, img *fsm.Image) (Pr
 	quorum := c.QuorumStatus(ctx, c.Config().Timeout/5)
 	source := quorum.Reference()
 	if source == nil {
-		return Protection{}, advice.QuorumError("read the security settings", fmt.Errorf("no answer from %s", strings.Join(c.Config().Controllers, ", ")))
+		return Protection{}, advice.QuorumError("read the security settings",
+			fmt.Errorf("no answer from %s", strings.Join(c.Config().Controllers, ", ")))
 	}
 	reports, err := c.QuorumClient().ListHealth(ctx, source.Address)
 	if err != nil {
@@ -90,7 +92,9 @@ func protectionOf(listeners []SharedListener, quorum inspect.QuorumStatus, repor
 	var open []int32
 	for _, n := range quorum.Nodes {
 		if status := n.Response.Status; status != nil {
-			p.addCertificate(Certificate{Role: "quorum node", ID: n.ID, Listener: "CONTROLLER", ReloadError: status.GetTls().GetReloadError()}, status.GetCertificateExpiresMs(), now)
+			p.addCertificate(Certificate{
+				Role: "quorum node", ID: n.ID, Listener: "CONTROLLER", ReloadError: status.GetTls().GetReloadError(),
+			}, status.GetCertificateExpiresMs(), now)
 			if !status.GetTls().GetRequired() {
 				open = append(open, n.ID)
 			}
@@ -107,7 +111,8 @@ func protectionOf(listeners []SharedListener, quorum inspect.QuorumStatus, repor
 	slices.SortStableFunc(p.Certificates, func(a, b Certificate) int { return a.Expires.Compare(b.Expires) })
 	p.Off = len(open) > 0 && len(p.Certificates) == 0 && len(p.Unenforced) == len(reports)
 	if len(open) > 0 {
-		p.Weaknesses = append(p.Weaknesses, "the quorum does not require certificates, so every host that reaches it controls the cluster")
+		p.Weaknesses = append(p.Weaknesses,
+			"the quorum does not require certificates, so every host that reaches it controls the cluster")
 	}
 	if len(p.Unenforced) > 0 {
 		p.Weaknesses = append(p.Weaknesses, fmt.Sprintf("ACLs are ignored by %d of %d brokers, which lack `authorizer.class.name`", len(p.Unenforced), len(reports)))

@@ -189,5 +189,6 @@ func (s Quorum) changeFix(id int32) string {
 	if missing == "" {
 		return "the change continues by itself; if it makes no progress, correct what it is waiting for"
 	}
-	return fmt.Sprintf("start node %d at %s; if its directory is empty again, run `%s %d@%s`%s", id, missing, repeat, id, missing, cancel)
+	return fmt.Sprintf("start node %d at %s; if its directory is empty again, run `%s %d@%s`%s",
+		id, missing, repeat, id, missing, cancel)
 }

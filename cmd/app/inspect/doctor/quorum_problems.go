@@ -65,7 +65,8 @@ func (s Quorum) withoutMetadata() (list []*Finding) {
 	case slices.ContainsFunc(s.Nodes, inspect.Node.Reachable):
 		return []*Finding{s.beforeInit()}
 	}
-	return []*Finding{finding.New(finding.NodeDown, s.local.Cluster.Or(next("start the nodes, or correct the addresses; if they use TLS, check --command-config")),
+	return []*Finding{finding.New(finding.NodeDown,
+		s.local.Cluster.Or(next("start the nodes, or correct the addresses; if they use TLS, check --command-config")),
 		"no quorum node answers at %s: %s", strings.Join(addresses, ", "), strings.Join(reasons, "; "))}
 }
 
@@ -90,7 +91,8 @@ func (s Quorum) beforeInit() *Finding {
 		return finding.New(finding.NotReady, next("start the node at %s first; if all disks of the quorum are lost, follow %s", strings.Join(silent, " and at "), recoveryPage),
 			"the reachable nodes are not initialised; %s may have the metadata", strings.Join(silent, ", "))
 	case len(wiped) > 0:
-		return finding.New(finding.NotReady, next("run `skiff doctor` with the addresses of all quorum nodes; if all disks are lost, follow %s", recoveryPage),
+		return finding.New(finding.NotReady,
+			next("run `skiff doctor` with the addresses of all quorum nodes; if all disks are lost, follow %s", recoveryPage),
 			"members of an existing quorum have connected to these nodes, which have lost their disks: %s", inspect.IDs(wiped))
 	}
 	return finding.New(finding.NotReady,
@@ -142,12 +144,17 @@ func (s Quorum) margin(known *inspect.Node) int {
 func (s Quorum) noMajority(known *inspect.Node, missing []*Finding, lost []int32) *Finding {
 	voters, need := len(known.Voters), len(known.Voters)/2+1
 	if voters-len(lost) < need {
-		return finding.New(finding.NoMajority, next("%s; otherwise recover the metadata with `skiff quorum recover`: follow %s, and keep the disks that are left", mountFix, recoveryPage),
-			"%d of %d voters have lost their disks (%s): a majority of %d is needed, so the quorum cannot recover by itself", len(lost), voters, inspect.IDs(lost), need)
+		return finding.New(finding.NoMajority,
+			next("%s; otherwise recover the metadata with `skiff quorum recover`: follow %s, and keep the disks that are left",
+				mountFix, recoveryPage),
+			"%d of %d voters have lost their disks (%s): a majority of %d is needed, so the quorum cannot recover by itself",
+			len(lost), voters, inspect.IDs(lost), need)
 	}
 	cause, fix := joined(missing)
-	return finding.New(finding.NoMajority, next("%s; if a majority of the disks is lost, follow %s", fix.Or(next("repair the missing voters")), recoveryPage),
-		"%d of %d voters can vote and %d are needed, so no change is possible%s", need+s.margin(known), voters, need, strings.TrimSuffix(": "+cause, ": "))
+	return finding.New(finding.NoMajority, next("%s; if a majority of the disks is lost, follow %s",
+		fix.Or(next("repair the missing voters")), recoveryPage),
+		"%d of %d voters can vote and %d are needed, so no change is possible%s",
+		need+s.margin(known), voters, need, strings.TrimSuffix(": "+cause, ": "))
 }
 
 // strangers returns the problems of the addresses that belong to no voter.
@@ -162,10 +169,12 @@ func (s Quorum) strangers(known *inspect.Node) (list []*Finding) {
 		case isJoining(n) || removedFromLocal || hasVoterID:
 			list = append(list, rejectionOf(n).LatentIf(true))
 		case n.Silent():
-			list = append(list, cmp.Or(rejectionOf(n), finding.New(finding.NotReady, next("if a node has moved or was removed, correct the address in --controllers or SKIFF_CONTROLLERS"),
+			list = append(list, cmp.Or(rejectionOf(n), finding.New(finding.NotReady,
+				next("if a node has moved or was removed, correct the address in --controllers or SKIFF_CONTROLLERS"),
 				"nothing answers at %s, and no voter has registered that address", n.Address)))
 		default:
-			list = append(list, finding.New(finding.NotReady, next("stop node %d, or start it empty and run `skiff quorum add %d@%s`", n.ID, n.ID, n.Address),
+			list = append(list, finding.New(finding.NotReady,
+				next("stop node %d, or start it empty and run `skiff quorum add %d@%s`", n.ID, n.ID, n.Address),
 				"node %d at %s is not a voter", n.ID, n.Address))
 		}
 	}
@@ -183,7 +192,8 @@ func (s Quorum) twoQuorums() *Finding {
 	for _, a := range s.Nodes {
 		for _, b := range s.Nodes {
 			if a.Active && b.Active && a.Cluster == b.Cluster && a.Lineage < b.Lineage {
-				return finding.New(finding.TwoQuorums, fix, "cluster %s has two quorums: node %d at %s controls lineage %s, and node %d at %s controls lineage %s",
+				return finding.New(finding.TwoQuorums, fix,
+					"cluster %s has two quorums: node %d at %s controls lineage %s, and node %d at %s controls lineage %s",
 					a.Cluster, a.ID, a.Address, a.Lineage, b.ID, b.Address, b.Lineage)
 			}
 		}
@@ -235,7 +245,8 @@ func (s Quorum) clockSkew() *Finding {
 	if most(slow).Abs() > least(fast).Abs() {
 		suspect = slow
 	}
-	return finding.New(finding.Clock, next("synchronise the clocks, for example with NTP; node %d differs most from this machine", suspect.ID),
+	return finding.New(finding.Clock,
+		next("synchronise the clocks, for example with NTP; node %d differs most from this machine", suspect.ID),
 		"the clock of node %d is %s ahead of the clock of node %d", fast.ID, gap.Round(100*time.Millisecond), slow.ID)
 }
 
@@ -252,7 +263,8 @@ func (s Quorum) summary() string {
 	if membership := known.Response.Status.GetMembership(); membership != nil {
 		spare = int(membership.GetMargin())
 	}
-	return fmt.Sprintf("node %d is the active controller; %d more of the %d voters may fail", known.ID, max(spare, 0), len(known.Voters))
+	return fmt.Sprintf("node %d is the active controller; %d more of the %d voters may fail",
+		known.ID, max(spare, 0), len(known.Voters))
 }
 
 // level returns the highest level of skiff.version among the nodes in known.Lineage.
@@ -268,10 +280,13 @@ func (s Quorum) level(known *inspect.Node) int32 {
 
 func (s Quorum) notes() (notes []*Finding) {
 	if s.Unconfirmed() {
-		notes = append(notes, finding.Note(finding.Maintenance, next("check `skiff quorum awaiting` first"), "only configs can be changed until you run `skiff quorum confirm`"))
+		notes = append(notes, finding.Note(finding.Maintenance, next("check `skiff quorum awaiting` first"),
+			"only configs can be changed until you run `skiff quorum confirm`"))
 	}
 	if known := s.Reference(); known != nil && max(fsm.FirstLevel, s.level(known)) < fsm.NewestLevel {
-		notes = append(notes, finding.Note(finding.Version, next("when every node is upgraded, run `skiff feature upgrade %s=%d --dry-run`", fsm.FeatureVersion, fsm.NewestLevel),
+		notes = append(notes, finding.Note(finding.Version,
+			next("when every node is upgraded, run `skiff feature upgrade %s=%d --dry-run`",
+				fsm.FeatureVersion, fsm.NewestLevel),
 			"the cluster is at %s %d", fsm.FeatureVersion, s.level(known)))
 	}
 	for _, n := range s.Nodes {
@@ -286,7 +301,8 @@ func (s Quorum) notes() (notes []*Finding) {
 }
 
 func reloadNote(holder, failure string) *Finding {
-	return finding.Note(finding.Certificate, advice.Step{}, "%s cannot load its new certificate files, and would not start again: %s", holder, failure)
+	return finding.Note(finding.Certificate, advice.Step{},
+		"%s cannot load its new certificate files, and would not start again: %s", holder, failure)
 }
 
 // expiryNote returns nil unless a certificate expires soon.
@@ -294,5 +310,6 @@ func expiryNote(holder string, expires, now time.Time) *Finding {
 	if expires.Sub(now) >= tlsfiles.ExpiryWarning {
 		return nil
 	}
-	return finding.Note(finding.Certificate, next("run `skiff pki renew`"), "the certificate of %s is valid only until %s", holder, expires.UTC().Format(time.RFC3339))
+	return finding.Note(finding.Certificate, next("run `skiff pki renew`"),
+		"the certificate of %s is valid only until %s", holder, expires.UTC().Format(time.RFC3339))
 }

@@ -16,11 +16,13 @@ func quorumOf(n int) Quorum {
 	s := Quorum{QuorumStatus: inspect.QuorumStatus{ActiveID: 101}}
 	var voters []inspect.Voter
 	for i := range n {
-		voters = append(voters, inspect.Voter{ID: int32(101 + i), Directory: fmt.Sprintf("disk%d", i), Address: fmt.Sprintf("c%d:9093", i+1)})
+		voters = append(voters,
+			inspect.Voter{ID: int32(101 + i), Directory: fmt.Sprintf("disk%d", i), Address: fmt.Sprintf("c%d:9093", i+1)})
 	}
 	for i, v := range voters {
 		s.Nodes = append(s.Nodes, inspect.Node{
-			ID: v.ID, Address: v.Address, Directory: v.Directory, State: "Follower", Cluster: "X", Lineage: "1/x", LineageID: fsm.LineageID{Number: 1},
+			ID: v.ID, Address: v.Address, Directory: v.Directory, State: "Follower",
+			Cluster: "X", Lineage: "1/x", LineageID: fsm.LineageID{Number: 1},
 			Voters: voters, Ready: true, Active: i == 0,
 		})
 	}
@@ -50,7 +52,8 @@ func (s *Quorum) silence(i int) {
 
 // wipe gives a node an empty disk.
 func (s *Quorum) wipe(i int) {
-	s.Nodes[i] = inspect.Node{ID: s.Nodes[i].ID, Address: s.Nodes[i].Address, Directory: fmt.Sprintf("new%d", i), State: "unformatted", Trouble: "this directory is empty"}
+	s.Nodes[i] = inspect.Node{ID: s.Nodes[i].ID, Address: s.Nodes[i].Address, Directory: fmt.Sprintf("new%d",
+		i), State: "unformatted", Trouble: "this directory is empty"}
 	s.elect()
 }
 
@@ -137,11 +140,18 @@ func TestDiagnosisNamesTheCause(t *testing.T) {
 		cause  string
 		fix    string
 	}{
-		"two of three disks are gone": {func(s *Quorum) { s.wipe(1); s.wipe(2) }, "2 of 3 voters have lost their disks (102,103)", "skiff quorum recover"},
+		"two of three disks are gone": {func(s *Quorum) {
+			s.wipe(1)
+			s.wipe(2)
+		}, "2 of 3 voters have lost their disks (102,103)", "skiff quorum recover"},
 		"another cluster": {func(s *Quorum) { s.Nodes[1].Cluster, s.Nodes[1].Directory = "Y", "other" },
 			"node 102 at c2:9093 belongs to cluster Y, the others to cluster X", "mount the volume of cluster X on node 102"},
-		"before a restore": {func(s *Quorum) { s.Nodes[1].Lineage = "0/w" }, "node 102 has metadata from before a restore", "start node 102 with the directory"},
-		"another disk":     {func(s *Quorum) { s.Nodes[1].Directory = "copy" }, "node 102 is running with the wrong data directory", "start node 102 with its own directory"},
+		"before a restore": {func(s *Quorum) {
+			s.Nodes[1].Lineage = "0/w"
+		}, "node 102 has metadata from before a restore", "start node 102 with the directory"},
+		"another disk": {func(s *Quorum) {
+			s.Nodes[1].Directory = "copy"
+		}, "node 102 is running with the wrong data directory", "start node 102 with its own directory"},
 		"an interrupted init": {func(s *Quorum) {
 			s.wipe(1)
 			s.Nodes[1].State, s.Nodes[1].Directory = inspect.NodePrepared, "disk1"
@@ -155,7 +165,9 @@ func TestDiagnosisNamesTheCause(t *testing.T) {
 		"a new cluster": {func(s *Quorum) { s.wipe(0); s.wipe(1); s.wipe(2) },
 			"the quorum is not initialised", "skiff quorum init --voters 101@c1:9093,102@c2:9093,103@c3:9093"},
 		"no leader": {func(s *Quorum) { s.ActiveID, s.Nodes[0].Active = -1, false }, "no controller is active", "repeat the command"},
-		"frozen":    {func(s *Quorum) { s.Nodes[2].Frozen, s.Nodes[2].Ready = true, false }, "node 103 cannot apply the metadata", "newest version"},
+		"frozen": {func(s *Quorum) {
+			s.Nodes[2].Frozen, s.Nodes[2].Ready = true, false
+		}, "node 103 cannot apply the metadata", "newest version"},
 		"behind":    {func(s *Quorum) { s.Nodes[2].Ready = false }, "node 103 is not ready yet", "repeat the command"},
 		"full disk": {func(s *Quorum) { s.Nodes[2].DiskLow = true }, "the disk of node 103 is nearly full", "free space"},
 		"no voter": {func(s *Quorum) {
@@ -165,7 +177,9 @@ func TestDiagnosisNamesTheCause(t *testing.T) {
 		}, "node 104 at c4:9093 is not a voter", "stop node 104"},
 		"a replacement in progress": {func(s *Quorum) {
 			s.Nodes[2].Directory = "new"
-			s.Changes = []inspect.MemberChange{{ID: 103, Directory: "disk2", Leaving: true}, {ID: 103, Directory: "new", Address: "c3:9093", Waiting: "catching up"}}
+			s.Changes = []inspect.MemberChange{{ID: 103, Directory: "disk2", Leaving: true}, {
+				ID: 103, Directory: "new", Address: "c3:9093", Waiting: "catching up",
+			}}
 		}, "node 103 at c3:9093 is joining: catching up; the quorum still works", "continues by itself"},
 		"a wrong address": {func(s *Quorum) {
 			s.Nodes = append(s.Nodes, inspect.Node{ID: -1, Address: "typo:1", State: inspect.NodeUnreachable})
@@ -173,7 +187,8 @@ func TestDiagnosisNamesTheCause(t *testing.T) {
 	} {
 		s := quorumOf(3)
 		c.change(&s)
-		if d := s.verdict(); !strings.Contains(d.Cause, c.cause) || !strings.Contains(d.Fix, c.fix) || d.Code != exit.CodeUnhealthy {
+		d := s.verdict()
+		if !strings.Contains(d.Cause, c.cause) || !strings.Contains(d.Fix, c.fix) || d.Code != exit.CodeUnhealthy {
 			t.Errorf("%s: %+v", name, d)
 		}
 	}

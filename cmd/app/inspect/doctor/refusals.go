@@ -33,7 +33,9 @@ func (s *brokerSurvey) refusals() (list []*Finding) {
 			}
 		}
 		if n := b.current().GetRefusalsOmitted(); n > 0 {
-			list = append(list, finding.Note(finding.Refusal, next("the metric skiff_broker_refusals_total has all"), "%s has %d more reasons than fit into its report", b.name(), n).Of(b.ID))
+			list = append(list,
+				finding.Note(finding.Refusal, next("the metric skiff_broker_refusals_total has all"),
+					"%s has %d more reasons than fit into its report", b.name(), n).Of(b.ID))
 		}
 	}
 	for _, f := range list {
@@ -57,7 +59,8 @@ func (b *probedBroker) refusalFinding(r *quorumv1.Refusal) *Finding {
 	if r.GetCount() == 1 {
 		cause += fmt.Sprintf(" (once, %s ago)", ago(r.GetLastAgeMs()))
 	} else if r.GetCount() > 1 {
-		cause += fmt.Sprintf(" (%d times in the last %s, last %s ago)", r.GetCount(), ago(r.GetFirstAgeMs()), ago(r.GetLastAgeMs()))
+		cause += fmt.Sprintf(" (%d times in the last %s, last %s ago)",
+			r.GetCount(), ago(r.GetFirstAgeMs()), ago(r.GetLastAgeMs()))
 	}
 	if r.GetExample() != "" {
 		cause += ": " + r.GetExample()
@@ -85,16 +88,19 @@ func nameDeletions(ctx context.Context, c *inspect.Cluster, img *fsm.Image, note
 		if f.Kind != finding.Refusal || fsm.CheckTopicName(f.Topic) != nil {
 			continue
 		}
-		history, _ := c.Events(ctx, inspect.UpTo(img, &quorumv1.HistoryRequest{Topic: f.Topic, Newest: 2})) // a client may have created it again
+		// A client may have created it again.
+		history, _ := c.Events(ctx, inspect.UpTo(img, &quorumv1.HistoryRequest{Topic: f.Topic, Newest: 2}))
 		deletes := func(c *quorumv1.HistoryChange) bool {
 			return c.GetKind() == "topic" && c.GetSubject() == f.Topic && c.GetAfter() == ""
 		}
 		if i := slices.IndexFunc(history.List, func(e *quorumv1.HistoryEvent) bool { return slices.ContainsFunc(e.GetChanges(), deletes) }); i >= 0 {
-			f.Cause += fmt.Sprintf("; topic %s was deleted at %s", f.Topic, time.UnixMilli(history.List[i].GetTimeMs()).UTC().Format(time.RFC3339))
+			f.Cause += fmt.Sprintf("; topic %s was deleted at %s",
+				f.Topic, time.UnixMilli(history.List[i].GetTimeMs()).UTC().Format(time.RFC3339))
 			if _, exists := img.TopicByName(f.Topic); exists {
 				f.Cause += ", and exists again"
 			} else {
-				f.Step = next("if that was a mistake, run `skiff topic undelete %s` before the name is used again; otherwise %s", f.Topic, f.Step)
+				f.Step = next("if that was a mistake, run `skiff topic undelete %s` before the name is used again; otherwise %s",
+					f.Topic, f.Step)
 			}
 		}
 	}
@@ -113,8 +119,8 @@ func (b *probedBroker) connectionRefusal() *Finding {
 	return nil
 }
 
-// awaitRefusals reads the reports of a node again if a running broker has dropped a probe without a reported reason. The
-// probe may have been the first connection above a limit.
+// awaitRefusals reads the reports of a node again if a running broker has dropped a probe without a reported reason.
+// The probe may have been the first connection above a limit.
 func (s *brokerSurvey) awaitRefusals(ctx context.Context, quorum *client.Client, node *inspect.Node) error {
 	unexplained := slices.ContainsFunc(s.brokers, func(b *probedBroker) bool {
 		return b.Active() && b.connectionRefusal() == nil && slices.ContainsFunc(b.probes, listenerProbe.dropped)
@@ -124,16 +130,19 @@ func (s *brokerSurvey) awaitRefusals(ctx context.Context, quorum *client.Client,
 	}
 	reports, err := quorum.ListHealth(ctx, node.Address)
 	for _, r := range reports {
-		if b := s.broker(r.GetBrokerId()); b != nil && r.GetHealth().GetBrokerEpoch() == b.Epoch && inspect.Milliseconds(r.GetAgeMs()) <= inspect.HealthAgeMax {
+		if b := s.broker(r.GetBrokerId()); b != nil && r.GetHealth().GetBrokerEpoch() == b.Epoch &&
+			inspect.Milliseconds(r.GetAgeMs()) <= inspect.HealthAgeMax {
 			b.health, b.healthAge = r.GetHealth(), inspect.Milliseconds(r.GetAgeMs())
 		}
 	}
 	return err
 }
 
-// dropped reports whether the probe reached the port, and then failed for another reason than a certificate or a wrong broker.
+// dropped reports whether the probe reached the port, and then failed for another reason than a certificate or a wrong
+// broker.
 func (p listenerProbe) dropped() bool {
-	return p.connected && p.err != nil && !errors.Is(p.err, errOtherBroker) && certificateProblem("", "", client.DialFailureOf(p.err), "") == nil
+	return p.connected && p.err != nil && !errors.Is(p.err, errOtherBroker) &&
+		certificateProblem("", "", client.DialFailureOf(p.err), "") == nil
 }
 
 // refusals returns the clients that quorum nodes refuse, and their background tasks that fail. The quorum works anyway.
@@ -142,10 +151,12 @@ func (s Quorum) refusals() (list []*Finding) {
 		if from := n.Response.Status.GetMisdirectedClient(); from != "" {
 			list = append(list, finding.Note(finding.Refusal,
 				next("put the address of a broker into bootstrap.servers of that client; `skiff broker list` shows them"),
-				"a Kafka client at %s has connected to %s in the last minute, but %s is not the address of a broker", from, n.Name(), n.Address))
+				"a Kafka client at %s has connected to %s in the last minute, but %s is not the address of a broker",
+				from, n.Name(), n.Address))
 		}
 		if failure := n.Response.Status.GetHistoryError(); failure != "" {
-			list = append(list, finding.New(finding.Refusal, next("check the free space and the permissions of its data directory"),
+			list = append(list, finding.New(finding.Refusal,
+				next("check the free space and the permissions of its data directory"),
 				"%s cannot write its history, which delays its snapshots: %s", n.Name(), failure))
 		}
 		if failure := n.Response.Status.GetArchiveError(); failure != "" {

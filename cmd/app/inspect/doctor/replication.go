@@ -34,16 +34,19 @@ const (
 // links returns one problem for each leader that followers cannot fetch from. It omits the brokers that already have a
 // problem in known, because their fetches fail as a result.
 func (s *brokerSurvey) links(known []*Finding) (list []*Finding) {
-	known = slices.DeleteFunc(slices.Clone(known), func(p *Finding) bool { return p.Kind == finding.Address }) // followers may use another listener
+	// followers may use another listener
+	known = slices.DeleteFunc(slices.Clone(known), func(p *Finding) bool { return p.Kind == finding.Address })
 	byLeader := map[int32]*Finding{}
 	for _, b := range s.brokers {
 		for _, f := range b.current().GetFetchFailures() {
-			if inspect.Milliseconds(f.GetDurationMs()) < fetchFailureMax || blames(known, b.ID) || blames(known, f.GetLeaderId()) {
+			if inspect.Milliseconds(f.GetDurationMs()) < fetchFailureMax ||
+				blames(known, b.ID) || blames(known, f.GetLeaderId()) {
 				continue
 			}
 			p := b.fetchProblem(f)
 			if limit := s.broker(f.GetLeaderId()).connectionRefusal(); limit != nil && p.Kind == finding.Link {
-				p.Cause, p.Step = p.Cause+"; "+limit.Cause, next("%s; if the link still fails then, repeat this command", limit.Step)
+				p.Cause, p.Step = p.Cause+"; "+
+					limit.Cause, next("%s; if the link still fails then, repeat this command", limit.Step)
 			}
 			switch first := byLeader[f.GetLeaderId()]; {
 			case p.Kind == finding.Disk:
@@ -69,19 +72,23 @@ func (b *probedBroker) fetchProblem(f *quorumv1.FetchFailure) *Finding {
 	detail := fmt.Sprintf("%s (for %s)", cmp.Or(f.GetError(), "timed out"), age)
 	fix := next("read the log of %s; from %s, check %s", leader, b.name(),
 		networkChecks(f.GetAddress(), f.GetFailure(), f.GetStep() == quorumv1.FetchStep_FETCH_STEP_REQUEST))
-	if p := certificateProblem(b.name(), leader, f.GetFailure(), fmt.Sprintf("%s cannot connect to %s: %s", b.name(), f.GetAddress(), detail)); p != nil {
+	if p := certificateProblem(b.name(), leader, f.GetFailure(),
+		fmt.Sprintf("%s cannot connect to %s: %s", b.name(), f.GetAddress(), detail)); p != nil {
 		return p
 	}
 	switch f.GetStep() {
 	case quorumv1.FetchStep_FETCH_STEP_WRITE:
-		return finding.New(finding.Disk, next("check the disks of %s", b.name()), "%s has waited %s to write the records that it fetched from %s", b.name(), age, leader)
+		return finding.New(finding.Disk, next("check the disks of %s", b.name()),
+			"%s has waited %s to write the records that it fetched from %s", b.name(), age, leader)
 	case quorumv1.FetchStep_FETCH_STEP_PARTITION:
 		name := fmt.Sprintf("%s-%d", f.GetTopic(), f.GetPartitionId())
-		return finding.New(finding.Replication, next("read the logs of %s and %s; `skiff explain %s` shows the effect", b.name(), leader, name),
+		return finding.New(finding.Replication,
+			next("read the logs of %s and %s; `skiff explain %s` shows the effect", b.name(), leader, name),
 			"%s cannot copy %s from %s: %s; %d partitions fail", b.name(), name, leader, detail, f.GetPartitions())
 	case quorumv1.FetchStep_FETCH_STEP_REQUEST:
 		if f.GetError() == "" {
-			return finding.New(finding.Link, fix, "%s has had no response from %s at %s for %s", b.name(), leader, f.GetAddress(), age)
+			return finding.New(finding.Link, fix, "%s has had no response from %s at %s for %s",
+				b.name(), leader, f.GetAddress(), age)
 		}
 		return finding.New(finding.Link, fix, "%s cannot fetch from %s at %s: %s", b.name(), leader, f.GetAddress(), detail)
 	case quorumv1.FetchStep_FETCH_STEP_CONNECT, quorumv1.FetchStep_FETCH_STEP_UNSPECIFIED:
@@ -183,14 +190,18 @@ func (s *brokerSurvey) outOfSync(id int32, set partitionTally) *Finding {
 	cause := fmt.Sprintf("%d replicas of broker %d are not in their ISR, for example %s", set.count, id, set.example)
 	switch b := s.broker(id); {
 	case b == nil:
-		return finding.New(finding.Replication, next("start that broker, or move its replicas: `skiff reassign plan`"), "%s: the broker is not registered", cause)
+		return finding.New(finding.Replication, next("start that broker, or move its replicas: `skiff reassign plan`"),
+			"%s: the broker is not registered", cause)
 	case b.HeldFenced():
-		return finding.New(finding.Replication, next("run `skiff broker resume %d`", id), "%s: an operator has fenced the broker", cause)
+		return finding.New(finding.Replication, next("run `skiff broker resume %d`", id),
+			"%s: an operator has fenced the broker", cause)
 	case b.current() == nil:
-		return finding.New(finding.Replication, next("wait if it has just started; otherwise read its log"), "%s, and the broker has sent no health report", cause)
+		return finding.New(finding.Replication, next("wait if it has just started; otherwise read its log"),
+			"%s, and the broker has sent no health report", cause)
 	case inspect.Milliseconds(b.health.GetOutOfSyncMs()) >= outOfSyncMax:
 		return finding.New(finding.Replication, next("wait if it is copying much data; otherwise check its load and the replication throttles; `skiff broker list` shows the progress"),
-			"%s: its fetches succeed, but it has not caught up for %s", cause, human.Duration(inspect.Milliseconds(b.health.GetOutOfSyncMs())))
+			"%s: its fetches succeed, but it has not caught up for %s",
+			cause, human.Duration(inspect.Milliseconds(b.health.GetOutOfSyncMs())))
 	}
 	return finding.Note(finding.Replication, advice.Step{}, "%d replicas of broker %d are catching up", set.count, id)
 }
@@ -198,14 +209,18 @@ func (s *brokerSurvey) outOfSync(id int32, set partitionTally) *Finding {
 // stalledMove returns a problem if the reassignments to a broker make no progress.
 func (s *brokerSurvey) stalledMove(id int32, c partitionCounts) *Finding {
 	set := c.adding[id]
-	cause := fmt.Sprintf("the reassignment of %s to broker %d makes no progress, for example %s", human.Count(set.count, "partition"), id, set.example)
+	cause := fmt.Sprintf("the reassignment of %s to broker %d makes no progress, for example %s",
+		human.Count(set.count, "partition"), id, set.example)
 	cancel := "; or return to the old replicas: skiff reassign cancel " + set.example
 	switch b := s.broker(id); {
 	case b == nil || b.Fenced:
-		return finding.New(finding.Reassignment, next("see `skiff explain broker %d`%s", id, cancel), "%s: that broker is not active", cause)
+		return finding.New(finding.Reassignment, next("see `skiff explain broker %d`%s", id, cancel),
+			"%s: that broker is not active", cause)
 	case inspect.Milliseconds(b.current().GetMoveStalledMs()) >= moveStallMax && !s.waitsForTurn(id, c.copies):
-		return finding.New(finding.Reassignment, next("check that the replication throttles exceed the rate of the producers%s", cancel),
-			"%s: no new replica has come closer to its leader for %s", cause, human.Duration(inspect.Milliseconds(b.health.GetMoveStalledMs())))
+		return finding.New(finding.Reassignment,
+			next("check that the replication throttles exceed the rate of the producers%s", cancel),
+			"%s: no new replica has come closer to its leader for %s",
+			cause, human.Duration(inspect.Milliseconds(b.health.GetMoveStalledMs())))
 	}
 	return nil
 }
@@ -215,7 +230,8 @@ func (s *brokerSurvey) stalledMove(id int32, c partitionCounts) *Finding {
 func (s *brokerSurvey) waitsForTurn(id int32, copies map[copyRoute]bool) bool {
 	busy := map[int32]bool{}
 	for route := range copies {
-		if b := s.broker(route.to); b != nil && !b.Fenced && b.current() != nil && inspect.Milliseconds(b.health.GetMoveStalledMs()) < moveStallMax {
+		b := s.broker(route.to)
+		if b != nil && !b.Fenced && b.current() != nil && inspect.Milliseconds(b.health.GetMoveStalledMs()) < moveStallMax {
 			busy[route.from] = true
 		}
 	}
@@ -245,8 +261,10 @@ func (s *brokerSurvey) cappedMinISRNote() *Finding {
 	if capped.count == 0 {
 		return nil
 	}
-	return finding.Note(finding.Replication, next("add replicas with `skiff reassign`, or lower min.insync.replicas of the topic"),
-		"%d partitions have fewer replicas than min.insync.replicas, so acks=all stores fewer copies, for example %s", capped.count, capped.example)
+	return finding.Note(finding.Replication,
+		next("add replicas with `skiff reassign`, or lower min.insync.replicas of the topic"),
+		"%d partitions have fewer replicas than min.insync.replicas, so acks=all stores fewer copies, for example %s",
+		capped.count, capped.example)
 }
 
 // waitingPartition describes one partition that has available replicas, but waits for a broker that may have more
@@ -277,7 +295,8 @@ func waitingPartition(ctx context.Context, c *client.Client, img *fsm.Image) *Fi
 		}
 		who := strings.Join(awaited, " and ")
 		if el.Complete {
-			return finding.New(finding.NotReady, next("wait, or bring %s back", who), "partition %s has no leader and waits for %s; %s", name, who, el.Wait)
+			return finding.New(finding.NotReady, next("wait, or bring %s back", who),
+				"partition %s has no leader and waits for %s; %s", name, who, el.Wait)
 		}
 		return finding.New(finding.NotReady, next("bring %s back; `skiff explain %s` has the details", who, name),
 			"partition %s has no leader and waits for %s, which may have records that the other replicas lack; %s",

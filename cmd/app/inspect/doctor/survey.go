@@ -47,7 +47,8 @@ type probedBroker struct {
 	probes []listenerProbe
 	// dialError is nil if the listener that this command would use has responded.
 	dialError error
-	// health is its last report in the current broker epoch, and healthAge the age of that. It is nil before the first report.
+	// health is its last report in the current broker epoch, and healthAge the age of that.
+	// It is nil before the first report.
 	health    *quorumv1.BrokerHealth
 	healthAge time.Duration
 	// reaches lists the quorum nodes that have a current report.
@@ -117,7 +118,8 @@ func fetchBrokers(ctx context.Context, c *inspect.Cluster, status Quorum) (*brok
 // awaitFirstReports waits a while for the brokers that have only just started.
 func (s *brokerSurvey) awaitFirstReports(ctx context.Context, quorum *client.Client, node *inspect.Node) error {
 	isNew := func(b *probedBroker) bool { return b.Active() && b.dialError == nil && b.health == nil }
-	for slices.ContainsFunc(s.brokers, isNew) && time.Since(s.now) < inspect.HealthAgeMax/2 && sleep.For(ctx, inspect.NodePoll) {
+	for slices.ContainsFunc(s.brokers, isNew) &&
+		time.Since(s.now) < inspect.HealthAgeMax/2 && sleep.For(ctx, inspect.NodePoll) {
 		reports, err := quorum.ListHealth(ctx, node.Address)
 		if err != nil {
 			return err

@@ -52,18 +52,21 @@ func (s *brokerSurvey) transactions() (list []*Finding) {
 		}
 	}
 	if s.hangingError != nil {
-		list = append(list, finding.Note(finding.Unchecked, next("`skiff txn hanging` checks that"), "cannot check whether old transactions hang: %v", s.hangingError))
+		list = append(list, finding.Note(finding.Unchecked, next("`skiff txn hanging` checks that"),
+			"cannot check whether old transactions hang: %v", s.hangingError))
 	}
 	return append([]*Finding{stuck}, list...)
 }
 
-// LongTransaction is the age from which an open transaction needs attention. It is the default of transaction.timeout.ms.
+// LongTransaction is the age from which an open transaction needs attention.
+// It is the default of transaction.timeout.ms.
 const LongTransaction = time.Minute
 
 // OpenFinding describes an open transaction. It is a note from [LongTransaction] on.
 func OpenFinding(producer int64, age time.Duration, partitions []string) *Finding {
 	f := finding.Note(finding.Transaction, next("the producer must commit or abort, or reach its transaction.timeout.ms; `skiff txn list --state Ongoing` shows its transactional id"),
-		"a transaction of producer %d has been open for %s, and holds back read_committed consumers of %s", producer, human.Duration(age), human.List(slices.Sorted(slices.Values(partitions))))
+		"a transaction of producer %d has been open for %s, and holds back read_committed consumers of %s",
+		producer, human.Duration(age), human.List(slices.Sorted(slices.Values(partitions))))
 	if f.Partitions = partitions; age < LongTransaction {
 		f.Level, f.Step = finding.LevelOK, advice.Step{}
 	}
@@ -76,11 +79,14 @@ func (s *brokerSurvey) longTransactions() (notes []*Finding) {
 	for _, b := range s.brokers {
 		for _, t := range b.current().GetOldTransactions() {
 			id := t.GetProducerId()
-			partitions[id], ages[id] = append(partitions[id], inspect.PartitionID{Topic: t.GetTopic(), Partition: t.GetPartitionId()}.String()), max(ages[id], inspect.Milliseconds(t.GetAgeMs()))
+			partitions[id], ages[id] = append(partitions[id],
+				inspect.PartitionID{Topic: t.GetTopic(), Partition: t.GetPartitionId()}.String()), max(ages[id],
+				inspect.Milliseconds(t.GetAgeMs()))
 		}
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(ages), func(a, b int64) int { return cmp.Compare(ages[b], ages[a]) }) {
-		if ages[id] >= LongTransaction && !slices.ContainsFunc(s.hanging, func(t txn.OpenTransaction) bool { return t.ProducerID == id }) {
+		if ages[id] >= LongTransaction &&
+			!slices.ContainsFunc(s.hanging, func(t txn.OpenTransaction) bool { return t.ProducerID == id }) {
 			notes = append(notes, OpenFinding(id, ages[id], partitions[id]))
 		}
 	}
@@ -118,5 +124,6 @@ func overdueProblem(t *quorumv1.OldTransaction) *Finding {
 	return finding.New(finding.Transaction,
 		next("run `skiff txn hanging %s`; if it finds nothing, the coordinator cannot write the marker, and its log has the reason", t.GetTopic()),
 		"a transaction of producer %d has been open in %s-%d for %s, longer than transaction.max.timeout.ms; read_committed consumers stop at offset %d",
-		t.GetProducerId(), t.GetTopic(), t.GetPartitionId(), human.Duration(inspect.Milliseconds(t.GetAgeMs())), t.GetFirstOffset())
+		t.GetProducerId(), t.GetTopic(), t.GetPartitionId(),
+		human.Duration(inspect.Milliseconds(t.GetAgeMs())), t.GetFirstOffset())
 }

@@ -28,7 +28,8 @@ func Broker(f Facts, id int32) Explanation {
 		e.State = "not registered"
 		return e
 	}
-	e.State = fmt.Sprintf("%s, broker epoch %d, %d replicas, leads %d", stateOf(b), b.Epoch, f.Image.NumReplicasOf(id), f.Image.NumLedBy(id))
+	e.State = fmt.Sprintf("%s, broker epoch %d, %d replicas, leads %d",
+		stateOf(b), b.Epoch, f.Image.NumReplicasOf(id), f.Image.NumLedBy(id))
 	if _, ok := f.Image.Controller(id); ok {
 		e.State += "; a quorum node has the same node.id"
 	}
@@ -69,7 +70,8 @@ func (e *Explanation) soleCopies(f Facts, id int32) {
 	if n == 0 {
 		return
 	}
-	e.because("broker %d has the only complete copy of %s, including %s, so it cannot start with an empty disk", id, human.Count(n, "partition"), first)
+	e.because("broker %d has the only complete copy of %s, including %s, so it cannot start with an empty disk",
+		id, human.Count(n, "partition"), first)
 	e.needs("start it with its log directories; if they are lost, accept the loss with `skiff broker unregister %d --keep-certificate` and start it empty", id)
 }
 

@@ -72,7 +72,8 @@ func (e *Explanation) Prepend(list []*finding.Finding) {
 
 // formatEvent describes one change of an event in one line.
 func formatEvent(e *quorumv1.HistoryEvent, change *quorumv1.HistoryChange) string {
-	line := fmt.Sprintf("%s at %d, controller epoch %d: %s", formatTime(e.GetTimeMs()), e.GetMetadataOffset(), e.GetControllerEpoch(), change.GetText())
+	line := fmt.Sprintf("%s at %d, controller epoch %d: %s",
+		formatTime(e.GetTimeMs()), e.GetMetadataOffset(), e.GetControllerEpoch(), change.GetText())
 	if why := Reason(e); why != "" {
 		line += ", because " + why
 	}

@@ -41,7 +41,8 @@ func newCluster(t *testing.T) *cluster {
 		}}})
 		c.fence(id, false, "it caught up")
 	}
-	c.fold("", &metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: topicName, TopicId: topicID()}}},
+	c.fold("",
+		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: topicName, TopicId: topicID()}}},
 		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
 			TopicId: topicID(), Replicas: []int32{1, 2, 3}, Isr: []int32{1, 2, 3}, Leader: 1,
 		}}})
@@ -70,11 +71,14 @@ func (c *cluster) fold(why string, records ...*metadatav1.Record) {
 		if b.Old != nil && b.Old.Fenced != b.New.Fenced {
 			text = "broker " + fmt.Sprint(b.ID) + map[bool]string{true: " was fenced", false: " was unfenced"}[b.New.Fenced]
 		}
-		event.Changes = append(event.Changes, &quorumv1.HistoryChange{Kind: "broker", Subject: fmt.Sprint(b.ID), Text: text, Code: text[strings.LastIndex(text, " ")+1:]})
+		event.Changes = append(event.Changes, &quorumv1.HistoryChange{
+			Kind: "broker", Subject: fmt.Sprint(b.ID), Text: text, Code: text[strings.LastIndex(text, " ")+1:],
+		})
 	}
 	for _, t := range d.Topics {
 		for _, p := range t.Partitions {
-			event.Changes = append(event.Changes, &quorumv1.HistoryChange{Kind: "partition", Subject: topicName + "-0", Text: p.New.String()})
+			event.Changes = append(event.Changes,
+				&quorumv1.HistoryChange{Kind: "partition", Subject: topicName + "-0", Text: p.New.String()})
 		}
 	}
 	c.f.Events, c.f.Fencings = append(c.f.Events, event), append(c.f.Fencings, event)
@@ -143,10 +147,14 @@ func TestAFencedBrokerAndItsPartition(t *testing.T) {
 	want(t, Broker(c.f, 1), false, []string{"sent no heartbeat for 3.1 s"},
 		[]string{"start it"})
 	e := c.partition()
-	want(t, e, false, []string{"replica 1 is not in the ISR: broker 1 was fenced at 1970-01-01T00:16:50.000Z: broker 1 sent no heartbeat for 3.1 s", "leader 2 is not the preferred leader 1"},
+	want(t, e, false,
+		[]string{
+			"replica 1 is not in the ISR: broker 1 was fenced at 1970-01-01T00:16:50.000Z: broker 1 sent no heartbeat for 3.1 s", "leader 2 is not the preferred leader 1",
+		},
 		[]string{"start it", "replica 1 must be in the ISR before it can lead"})
 	last := e.Story[len(e.Story)-1]
-	if !strings.Contains(last, "at 11, controller epoch 14: leader 2") || !strings.HasSuffix(last, "because broker 1 sent no heartbeat for 3.1 s") {
+	if !strings.Contains(last, "at 11, controller epoch 14: leader 2") ||
+		!strings.HasSuffix(last, "because broker 1 sent no heartbeat for 3.1 s") {
 		t.Errorf("story %q", last)
 	}
 }
@@ -154,7 +162,8 @@ func TestAFencedBrokerAndItsPartition(t *testing.T) {
 func TestAReplicaThatIsBehind(t *testing.T) {
 	c := newCluster(t)
 	c.fold("the leader asked for it", change(func(p *metadatav1.PartitionChange) { p.Isr = idList(1, 2) }))
-	want(t, c.partition(), false, []string{"replica 3 is not in the ISR: its broker is alive"}, []string{"replica 3 must catch up with leader 1"})
+	want(t, c.partition(), false, []string{"replica 3 is not in the ISR: its broker is alive"},
+		[]string{"replica 3 must catch up with leader 1"})
 }
 
 func TestALeaderlessPartition(t *testing.T) {
@@ -163,14 +172,18 @@ func TestALeaderlessPartition(t *testing.T) {
 	c.fence(1, true, "its session ended", change(loseLastMember))
 	want(t, c.partition(), false,
 		[]string{"only replicas [1] can lead without losing records"},
-		[]string{"broker 1 must come back: broker 1 was fenced at 1970-01-01T00:16:51.000Z: its session ended", "the longest log of brokers [2 3]"})
+		[]string{
+			"broker 1 must come back: broker 1 was fenced at 1970-01-01T00:16:51.000Z: its session ended",
+			"the longest log of brokers [2 3]",
+		})
 	c.f.Live = &controllerv1.DiagnoseResponse{Leaderless: []*controllerv1.LeaderlessPartition{{
 		Logs: []*controllerv1.ReplicaReport{{BrokerId: 3, LogEndOffset: 2000}}, ElectionInMs: proto.Int64(90_000),
 	}}}
 	want(t, c.partition(), false, []string{"no leader", "the log on broker 3 ends at offset 2000"},
 		[]string{"must come back", "skiff elect --unclean orders-0", "or wait 1m30s"})
 	c.f.Live.Leaderless[0].HasCompleteLog = true
-	want(t, c.partition(), false, []string{"gives brokers [1] some time"}, []string{"wait 1m30s: the controller then elects a replica that has every committed record"})
+	want(t, c.partition(), false, []string{"gives brokers [1] some time"},
+		[]string{"wait 1m30s: the controller then elects a replica that has every committed record"})
 }
 
 func TestAStuckReassignment(t *testing.T) {
@@ -178,10 +191,13 @@ func TestAStuckReassignment(t *testing.T) {
 	c.fold("an operator asked", change(func(p *metadatav1.PartitionChange) {
 		p.Replicas, p.AddingReplicas, p.RemovingReplicas = idList(1, 2, 3, 4), idList(4), idList(3)
 	}))
-	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: it is copying from leader 1, or waiting for its turn"},
+	want(t, c.partition(), false,
+		[]string{"adding [4], removing [3]", "waits for replica 4: it is copying from leader 1, or waiting for its turn"},
 		[]string{"replica 4 must catch up", "reassign cancel orders-0"})
 	c.fence(4, true, "it was killed")
-	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: broker 4 was fenced at 1970-01-01T00:16:51.000Z: it was killed"},
+	want(t, c.partition(), false, []string{
+		"adding [4], removing [3]", "waits for replica 4: broker 4 was fenced at 1970-01-01T00:16:51.000Z: it was killed",
+	},
 		[]string{"broker 4 must come back", "reassign cancel orders-0"})
 }
 
@@ -196,7 +212,8 @@ func TestAMoveOfTheBalancerHasItsReason(t *testing.T) {
 	needs := []string{"replica 4 must catch up", "reassign cancel orders-0"}
 	start("balance_disk_full", "broker 3 is 85 % full")
 	c.fold("a later change", change(func(p *metadatav1.PartitionChange) { p.Leader = proto.Int32(1) }))
-	want(t, c.partition(), false, []string{"adding [4]", "the balancer moves it, because broker 3 is 85 % full", "waits for replica 4"}, needs)
+	want(t, c.partition(), false,
+		[]string{"adding [4]", "the balancer moves it, because broker 3 is 85 % full", "waits for replica 4"}, needs)
 	c.fold("it was cancelled", change(func(p *metadatav1.PartitionChange) {
 		p.Replicas, p.AddingReplicas, p.RemovingReplicas = idList(1, 2, 3), idList(), idList()
 	}))
@@ -210,9 +227,12 @@ func TestAMoveOfASingleReplicaRefusesNoWrites(t *testing.T) {
 	c.fold("an operator asked", change(func(p *metadatav1.PartitionChange) {
 		p.Replicas, p.AddingReplicas, p.RemovingReplicas = idList(2, 1), idList(2), idList(1)
 	}))
-	moves, needs := []string{"adding [2], removing [1]", "waits for replica 2"}, []string{"replica 2 must catch up", "reassign cancel orders-0"}
+	moves, needs := []string{
+		"adding [2], removing [1]", "waits for replica 2",
+	}, []string{"replica 2 must catch up", "reassign cancel orders-0"}
 	c.fold("", &metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
-		ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, ResourceName: topicName, Key: "min.insync.replicas", Value: proto.String("2"),
+		ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC,
+		ResourceName: topicName, Key: "min.insync.replicas", Value: proto.String("2"),
 	}}})
 	want(t, c.partition(), false, moves, needs)
 }
@@ -231,7 +251,8 @@ func TestAReassignmentToFewerReplicas(t *testing.T) {
 func TestAnImbalancedLeader(t *testing.T) {
 	c := newCluster(t)
 	c.fold("", change(func(p *metadatav1.PartitionChange) { p.Leader = proto.Int32(3) }))
-	want(t, c.partition(), false, []string{"leader 3 is not the preferred leader 1"}, []string{"replica 1 is in the ISR and can lead"})
+	want(t, c.partition(), false, []string{"leader 3 is not the preferred leader 1"},
+		[]string{"replica 1 is in the ISR and can lead"})
 }
 
 func TestAnUnregisteredBroker(t *testing.T) {
@@ -256,19 +277,24 @@ func TestConflictsBetweenBrokers(t *testing.T) {
 		Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 10001}},
 	}}})
 	c.fence(49, false, "")
-	want(t, c.partition(), false, []string{"brokers 1 and 49 both advertise localhost:10001"}, []string{"advertised.listeners"})
+	want(t, c.partition(), false, []string{"brokers 1 and 49 both advertise localhost:10001"},
+		[]string{"advertised.listeners"})
 	c.f.Live = &controllerv1.DiagnoseResponse{RefusedRegistration: "it is a copy"}
-	want(t, Broker(c.f, 49), false, []string{"it is a copy", "brokers 49 and 1 both advertise"}, []string{"advertised.listeners"})
+	want(t, Broker(c.f, 49), false, []string{"it is a copy", "brokers 49 and 1 both advertise"},
+		[]string{"advertised.listeners"})
 }
 
 func TestAnOffsetsTopicWithOneReplica(t *testing.T) {
 	c := newCluster(t)
 	id := fsm.UUID{8}
-	c.fold("", &metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "__consumer_offsets", TopicId: id.Bytes()}}},
+	c.fold("", &metadatav1.Record{
+		Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "__consumer_offsets", TopicId: id.Bytes()}},
+	},
 		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
 			TopicId: id.Bytes(), Replicas: []int32{1}, Isr: []int32{1}, Leader: 1,
 		}}})
 	topic, _ := c.img.Topic(id)
 	p, _ := topic.Partition(0)
-	want(t, Partition(c.f, topic, 0, p), false, []string{"replication factor 1"}, []string{"alter __consumer_offsets --config internal.target.replicas=3"})
+	want(t, Partition(c.f, topic, 0, p), false, []string{"replication factor 1"},
+		[]string{"alter __consumer_offsets --config internal.target.replicas=3"})
 }

@@ -28,7 +28,8 @@ func TestABrokerThatIsHeldFenced(t *testing.T) {
 func TestABrokerThatIsDrained(t *testing.T) {
 	c := newCluster(t)
 	c.hold(4, metadatav1.BrokerHold_BROKER_HOLD_DRAINED, nil, "broker 4 was drained by request")
-	want(t, Broker(c.f, 4), false, []string{"an operator has drained broker 4: it gets no new replicas"}, []string{"skiff broker resume 4"})
+	want(t, Broker(c.f, 4), false, []string{"an operator has drained broker 4: it gets no new replicas"},
+		[]string{"skiff broker resume 4"})
 }
 
 // A broker that lost all its directories must be restarted.

@@ -20,7 +20,8 @@ const noLeader = -1
 func Partition(f Facts, topic *fsm.Topic, number int32, p fsm.Partition) Explanation {
 	subject := fmt.Sprintf("%s-%d", topic.Name(), number)
 	e := Explanation{Subject: subject, Healthy: true, Because: []string{}, Needs: []string{}, Story: story(f.Events, "partition", subject)}
-	e.State = fmt.Sprintf("leader %s (leader epoch %d), ISR %v of replicas %v", formatLeader(p.Leader), p.LeaderEpoch, p.ISR, p.Replicas)
+	e.State = fmt.Sprintf("leader %s (leader epoch %d), ISR %v of replicas %v",
+		formatLeader(p.Leader), p.LeaderEpoch, p.ISR, p.Replicas)
 	e.Prepend(f.AboutPartition(topic.Name(), number, p))
 	switch {
 	case p.AwaitingInventory:
@@ -115,7 +116,8 @@ func (e *Explanation) imbalanced(f Facts, p fsm.Partition) {
 		e.needs("replica %d should lead only after the fault of its broker is repaired", preferred)
 	default:
 		e.MayElectPreferred = true
-		e.needs("replica %d is in the ISR and can lead: wait for the automatic rebalance, or run skiff elect --preferred", preferred)
+		e.needs("replica %d is in the ISR and can lead: wait for the automatic rebalance, or run skiff elect --preferred",
+			preferred)
 	}
 }
 
@@ -157,7 +159,8 @@ func PendingElection(f Facts, name string, number int32, p fsm.Partition) Electi
 	for _, log := range live.GetLogs() {
 		text := fmt.Sprintf("the log on broker %d is empty", log.GetBrokerId())
 		if log.GetLogEndOffset() > 0 {
-			text = fmt.Sprintf("the log on broker %d ends at offset %d, in leader epoch %d", log.GetBrokerId(), log.GetLogEndOffset(), log.GetLastLeaderEpoch())
+			text = fmt.Sprintf("the log on broker %d ends at offset %d, in leader epoch %d",
+				log.GetBrokerId(), log.GetLogEndOffset(), log.GetLastLeaderEpoch())
 		}
 		el.Logs = append(el.Logs, text)
 	}
@@ -184,16 +187,19 @@ func (f Facts) leaderless(number int32) *controllerv1.LeaderlessPartition {
 	return nil
 }
 
-// leaderless lists the replicas that could lead, why each is unavailable, and what an unclean election would choose from.
+// leaderless lists the replicas that could lead, why each is unavailable, and what an unclean election would choose
+// from.
 func (e *Explanation) leaderless(f Facts, number int32, p fsm.Partition) {
 	el := PendingElection(f, e.Subject, number, p)
 	if el.Complete {
-		e.because("it has no leader: all in-sync replicas failed, and the controller gives brokers %v some time to return", el.Brokers)
+		e.because("it has no leader: all in-sync replicas failed, and the controller gives brokers %v some time to return",
+			el.Brokers)
 		e.needs("%s", el.Wait)
 		return
 	}
 	if complete := slices.Concat(p.ISR, p.ELR); len(complete) > 0 {
-		e.because("it has no leader: only replicas %v can lead without losing records, and none of them is available", complete)
+		e.because("it has no leader: only replicas %v can lead without losing records, and none of them is available",
+			complete)
 	} else {
 		e.because("it has no leader: the last in-sync replicas %v restarted and may have lost unflushed records, so all their logs must be compared", p.LastKnownELR)
 	}

@@ -70,18 +70,21 @@ func (f Facts) registration(id int32) Standing {
 	b, ok := f.Image.Broker(id)
 	for mark := range f.Image.Marks(fsm.MarkRemoved) {
 		if !ok && mark.Broker == id {
-			return standing(failure, "removed", advice.Next("to add it again, start brokerd with node.id=%d and empty log directories", id),
+			return standing(failure,
+				"removed", advice.Next("to add it again, start brokerd with node.id=%d and empty log directories", id),
 				"an operator has removed broker %d, so its log directories cannot register again", id)
 		}
 	}
-	resume, start := advice.Next("`skiff broker resume %d` ends that", id), advice.Next("start it if it has stopped; otherwise read its log")
+	resume, start := advice.Next("`skiff broker resume %d` ends that",
+		id), advice.Next("start it if it has stopped; otherwise read its log")
 	last, code := lastChange(f.Fencings, id)
 	if last.GetReason().GetCode() == directoryFailed {
 		start = advice.Next("restart it with a working log directory")
 	}
 	switch {
 	case !ok:
-		return standing(failure, "not registered", advice.Next("start brokerd with node.id=%d", id), "broker %d is not registered", id)
+		return standing(failure, "not registered",
+			advice.Next("start brokerd with node.id=%d", id), "broker %d is not registered", id)
 	case b.Epoch == voidEpoch:
 		return standing(failure, "not registered", start, "broker %d has not registered since the metadata was restored", id)
 	case b.HeldFenced():
@@ -90,16 +93,20 @@ func (f Facts) registration(id int32) Standing {
 		return standing(warning, "starting", advice.Next("`skiff broker wait %d` returns when it is in sync", id),
 			"broker %d registered at %s and has not been unfenced since", id, formatTime(last.GetTimeMs()))
 	case b.Fenced && last != nil:
-		return standing(failure, "down", start, "broker %d was fenced at %s: %s", id, formatTime(last.GetTimeMs()), cmp.Or(Reason(last), "no reason is recorded"))
+		return standing(failure, "down", start, "broker %d was fenced at %s: %s",
+			id, formatTime(last.GetTimeMs()), cmp.Or(Reason(last), "no reason is recorded"))
 	case b.Fenced:
 		return standing(failure, "down", start, "broker %d is fenced", id)
 	case b.InControlledShutdown:
-		return standing(warning, "shutting down", advice.Step{}, "broker %d is handing over its leaderships before it stops", id)
+		return standing(warning, "shutting down",
+			advice.Step{}, "broker %d is handing over its leaderships before it stops", id)
 	case f.Image.Removing(id):
-		return standing(finding.LevelNote, "being removed", advice.Next("`skiff balance status` shows the moves; `skiff broker remove --cancel %d` keeps the broker", id),
+		return standing(finding.LevelNote, "being removed",
+			advice.Next("`skiff balance status` shows the moves; `skiff broker remove --cancel %d` keeps the broker", id),
 			"an operator is removing broker %d: %d replicas must still move to other brokers", id, f.Image.NumReplicasOf(id))
 	case b.Drained():
-		return standing(finding.LevelNote, "drained", resume, "an operator has drained broker %d: it gets no new replicas, and leads only what no other broker can lead", id)
+		return standing(finding.LevelNote, "drained", resume,
+			"an operator has drained broker %d: it gets no new replicas, and leads only what no other broker can lead", id)
 	}
 	return standing(finding.LevelOK, "active", advice.Step{}, "")
 }
@@ -121,14 +128,16 @@ func lastChange(events []*quorumv1.HistoryEvent, id int32) (_ *quorumv1.HistoryE
 func (f Facts) OfReplica(p fsm.Partition, id int32) (s Standing) {
 	const warning = finding.LevelWarning
 	b, _ := f.Image.Broker(id)
-	fault, wait := f.blocker(p, id), advice.Next("replica %d must catch up with leader %d; it then joins the ISR by itself", id, p.Leader)
+	fault, wait := f.blocker(p,
+		id), advice.Next("replica %d must catch up with leader %d; it then joins the ISR by itself", id, p.Leader)
 	switch {
 	case p.Leader != noLeader && slices.Contains(p.ISR, id):
 		return standing(finding.LevelOK, "", advice.Step{}, "")
 	case !f.Running(id):
 		return f.OfBroker(id)
 	case !b.Online(p.DirectoryOf(id)):
-		s = standing(finding.LevelFailure, "missing a disk", advice.Step{}, "its log directory %s on broker %d is offline", p.DirectoryOf(id), id)
+		s = standing(finding.LevelFailure, "missing a disk",
+			advice.Step{}, "its log directory %s on broker %d is offline", p.DirectoryOf(id), id)
 	case p.Leader == noLeader:
 		return standing(finding.LevelOK, "waiting for a leader", advice.Step{}, "its broker is active")
 	case b.Unwritable(p.DirectoryOf(id)):
@@ -136,7 +145,8 @@ func (f Facts) OfReplica(p fsm.Partition, id int32) (s Standing) {
 	case fault != nil:
 		s = standing(warning, "unable to catch up", advice.Step{}, "it cannot copy from leader %d", p.Leader)
 	case slices.Contains(p.Adding, id): // the metadata does not show which copies run
-		s = standing(warning, "copying the log", advice.Next("%s; `skiff reassign list` shows the progress", wait), copying, p.Leader)
+		s = standing(warning, "copying the log",
+			advice.Next("%s; `skiff reassign list` shows the progress", wait), copying, p.Leader)
 	default:
 		s = standing(warning, "behind", wait, "its broker is alive, but it has not caught up with leader %d", p.Leader)
 	}
@@ -148,7 +158,8 @@ func (f Facts) OfReplica(p fsm.Partition, id int32) (s Standing) {
 
 // blocks reports whether p is a fault of the broker itself, or of its link to a leader.
 func blocks(p *finding.Finding, broker, leader int32) bool {
-	return p.Blocks && slices.Contains(p.Brokers, broker) && (len(p.Brokers) == 1 || p.Brokers[1] == leader && broker != leader)
+	return p.Blocks && slices.Contains(p.Brokers, broker) &&
+		(len(p.Brokers) == 1 || p.Brokers[1] == leader && broker != leader)
 }
 
 // blocker returns the fault that keeps a replica from working, or nil.
@@ -172,7 +183,8 @@ func (f Facts) AboutBroker(id int32) []*finding.Finding {
 // AboutGroup returns the findings that name a group, and the problems of its coordinator.
 func (f Facts) AboutGroup(name string, coordinator int32) []*finding.Finding {
 	return f.About(func(p *finding.Finding) bool {
-		return p.Kind != finding.Group && p.Group == name && name != "" || blocks(p, coordinator, noLeader) || troublesClients(p, coordinator)
+		return p.Kind != finding.Group && p.Group == name && name != "" ||
+			blocks(p, coordinator, noLeader) || troublesClients(p, coordinator)
 	})
 }
 
@@ -180,12 +192,14 @@ func (f Facts) AboutGroup(name string, coordinator int32) []*finding.Finding {
 func (f Facts) AboutPartition(topic string, number int32, p fsm.Partition) []*finding.Finding {
 	name := fmt.Sprintf("%s-%d", topic, number)
 	return f.About(func(found *finding.Finding) bool {
-		return found.Topic == topic || slices.Contains(found.Partitions, name) || found.Group == "" && troublesClients(found, p.Leader) ||
+		return found.Topic == topic || slices.Contains(found.Partitions, name) ||
+			found.Group == "" && troublesClients(found, p.Leader) ||
 			slices.ContainsFunc(p.Replicas, func(id int32) bool { return blocks(found, id, p.Leader) })
 	})
 }
 
 // troublesClients reports whether p is a problem that any client of the broker can meet.
 func troublesClients(p *finding.Finding, broker int32) bool {
-	return p.IsProblem() && (p.Kind == finding.Disk || p.Kind == finding.Refusal) && p.Topic == "" && p.Partitions == nil && slices.Contains(p.Brokers, broker)
+	return p.IsProblem() && (p.Kind == finding.Disk || p.Kind == finding.Refusal) &&
+		p.Topic == "" && p.Partitions == nil && slices.Contains(p.Brokers, broker)
 }

@@ -105,7 +105,8 @@ func (f *Finding) IsProblem() bool { return f.Level == LevelWarning || f.Level =
 
 // NeedsAttention reports whether f forbids saying that all is well: it is a problem, or clients may be affected.
 func (f *Finding) NeedsAttention() bool {
-	return f.IsProblem() || f.Level == LevelNote && slices.Contains([]Kind{NodeDown, Refusal, Transaction, Group, Unchecked}, f.Kind)
+	return f.IsProblem() ||
+		f.Level == LevelNote && slices.Contains([]Kind{NodeDown, Refusal, Transaction, Group, Unchecked}, f.Kind)
 }
 
 // String returns the cause and the next step.

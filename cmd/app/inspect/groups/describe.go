@@ -78,7 +78,8 @@ func findCoordinators(ctx context.Context, a *inspect.Admin, groups []*lag.Group
 
 // listGroups returns what the brokers list, sorted by name. It fails only if no broker responds.
 func listGroups(ctx context.Context, a *inspect.Admin) ([]*lag.Group, error) {
-	lists, err := inspect.ListOnEachBroker(ctx, a, kmsg.NewPtrListGroupsRequest, func(resp *kmsg.ListGroupsResponse) int16 { return resp.ErrorCode })
+	lists, err := inspect.ListOnEachBroker(ctx, a, kmsg.NewPtrListGroupsRequest,
+		func(resp *kmsg.ListGroupsResponse) int16 { return resp.ErrorCode })
 	groups := map[string]*lag.Group{}
 	for broker, resp := range lists {
 		for _, g := range resp.Groups {
@@ -158,14 +159,16 @@ func describeGroups(ctx context.Context, a *inspect.Admin, groups []*lag.Group) 
 	}
 }
 
-// lacksConsumerGroups reports whether the cluster has KIP-848 turned off. A broker may then refuse or lack its requests.
+// lacksConsumerGroups reports whether the cluster has KIP-848 turned off.
+// A broker may then refuse or lack its requests.
 func lacksConsumerGroups(ctx context.Context, a *inspect.Admin) bool {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "skiff", "1"
 	resp, err := req.RequestWith(ctx, a.Kafka)
-	return err == nil && !slices.ContainsFunc(resp.FinalizedFeatures, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool {
-		return f.Name == fsm.FeatureGroupVersion && f.MaxVersionLevel > 0
-	})
+	return err == nil &&
+		!slices.ContainsFunc(resp.FinalizedFeatures, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool {
+			return f.Name == fsm.FeatureGroupVersion && f.MaxVersionLevel > 0
+		})
 }
 
 func setClassicGroup(g *lag.Group, d kmsg.DescribeGroupsResponseGroup) {
@@ -176,7 +179,8 @@ func setClassicGroup(g *lag.Group, d kmsg.DescribeGroupsResponseGroup) {
 	g.Type, g.State, g.ProtocolType, g.Protocol, g.Members = lag.TypeClassic, d.State, d.ProtocolType, d.Protocol, []lag.Member{}
 	for _, m := range d.Members {
 		member := lag.Member{
-			ID: m.MemberID, Type: lag.TypeClassic, Instance: m.InstanceID, ClientID: m.ClientID, Host: strings.TrimPrefix(m.ClientHost, "/"),
+			ID: m.MemberID, Type: lag.TypeClassic, Instance: m.InstanceID,
+			ClientID: m.ClientID, Host: strings.TrimPrefix(m.ClientHost, "/"),
 			Assignment: lag.Assignment{},
 		}
 		// Clients write these bytes, and some end them early. The topics come first, so they are valid despite an error.
@@ -203,8 +207,10 @@ func setConsumerGroup(g *lag.Group, d kmsg.ConsumerGroupDescribeResponseGroup) {
 	g.Epoch, g.AssignmentEpoch = new(d.Epoch), new(d.AssignmentEpoch)
 	for _, m := range d.Members {
 		member := lag.Member{
-			ID: m.MemberID, Type: lag.TypeConsumer, Instance: m.InstanceID, ClientID: m.ClientID, Host: strings.TrimPrefix(m.ClientHost, "/"),
-			Epoch: new(m.MemberEpoch), Topics: m.SubscribedTopics, Assignment: assignmentOf(m.Assignment), Target: assignmentOf(m.TargetAssignment),
+			ID: m.MemberID, Type: lag.TypeConsumer, Instance: m.InstanceID,
+			ClientID: m.ClientID, Host: strings.TrimPrefix(m.ClientHost, "/"),
+			Epoch: new(m.MemberEpoch), Topics: m.SubscribedTopics,
+			Assignment: assignmentOf(m.Assignment), Target: assignmentOf(m.TargetAssignment),
 		}
 		if m.MemberType == 0 { // KIP-1099
 			member.Type = lag.TypeClassic
@@ -280,7 +286,8 @@ func endsOf(ctx context.Context, a *inspect.Admin, names []string) (map[string]i
 				again[id.Topic] = true
 			}
 		}
-		if names = slices.Collect(maps.Keys(again)); len(names) > 0 && (attempt == endAttempts || !sleep.For(ctx, inspect.PollInterval)) {
+		names = slices.Collect(maps.Keys(again))
+		if len(names) > 0 && (attempt == endAttempts || !sleep.For(ctx, inspect.PollInterval)) {
 			break
 		}
 	}
@@ -332,7 +339,8 @@ func readEnds(ctx context.Context, a *inspect.Admin, groups []*lag.Group) (map[s
 			} else if found && o.Committed == nil {
 				o.End = nil // the number of records is unknown
 			}
-			if stable, found := stables[inspect.PartitionID{Topic: o.Topic, Partition: o.Partition}]; found && stable.Err == nil {
+			stable, found := stables[inspect.PartitionID{Topic: o.Topic, Partition: o.Partition}]
+			if found && stable.Err == nil {
 				o.Stable = min(o.Stable, stable.Offset)
 			}
 		}

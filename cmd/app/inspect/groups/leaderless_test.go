@@ -35,7 +35,8 @@ func TestListsWarnOfACoordinatorWithoutALeader(t *testing.T) {
 		c.Await("both lists warn", func() bool {
 			groups, groupsErr := NewMonitor(cluster, nil).List(t.Context())
 			ids, idsErr := txn.List(t.Context(), cluster, nil)
-			return groupsErr == nil && idsErr == nil && warns(groups.Warnings, fsm.OffsetsTopic) && warns(ids.Warnings, fsm.TransactionsTopic)
+			return groupsErr == nil && idsErr == nil && warns(groups.Warnings, fsm.OffsetsTopic) &&
+				warns(ids.Warnings, fsm.TransactionsTopic)
 		})
 	})
 }

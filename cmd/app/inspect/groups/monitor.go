@@ -119,8 +119,8 @@ func (m *Monitor) DescribeOne(ctx context.Context, name string) (inspect.Result[
 	return inspect.Result[lag.Group]{Value: r.Value[0], Warnings: r.Warnings}, advice.ItemError(name, r.Value[0].Err)
 }
 
-// Explain samples a group until its diagnosis is final, or until ctx is done. It calls waiting once if it needs a second
-// sample. Only the first sample must succeed.
+// Explain samples a group until its diagnosis is final, or until ctx is done. It calls waiting once if it needs a
+// second sample. Only the first sample must succeed.
 func (m *Monitor) Explain(ctx context.Context, name string, waiting func()) (inspect.Result[lag.Group], error) {
 	sample := func() (inspect.Result[lag.Group], error) {
 		ctx, cancel := context.WithTimeout(ctx, m.cluster.Config().Timeout)
@@ -146,7 +146,8 @@ func (m *Monitor) Explain(ctx context.Context, name string, waiting func()) (ins
 	return r, nil
 }
 
-// measure completes the groups that have no error. The function only selects the partitions that need an age, unless it is nil.
+// measure completes the groups that have no error.
+// The function only selects the partitions that need an age, unless it is nil.
 func (m *Monitor) measure(ctx context.Context, a *inspect.Admin, groups []*lag.Group, only func(*lag.Offset, time.Time) bool) error {
 	groups = slices.DeleteFunc(slices.Clone(groups), func(g *lag.Group) bool { return g.Err != nil })
 	topics, err := readEnds(ctx, a, groups)
@@ -226,7 +227,9 @@ func (m *Monitor) readNextRecords(ctx context.Context, a *inspect.Admin, topics 
 	defer cancel()
 	allowed := slices.DeleteFunc(slices.Clone(wanted), func(o *lag.Offset) bool { return m.isDenied(o.Topic) })
 	if len(allowed) > agesMax {
-		warnings = append(warnings, fmt.Sprintf("the lag in seconds is missing for %d partitions, because a sample reads the records of at most %d", len(allowed)-agesMax, agesMax))
+		warnings = append(warnings,
+			fmt.Sprintf("the lag in seconds is missing for %d partitions, because a sample reads the records of at most %d",
+				len(allowed)-agesMax, agesMax))
 		allowed = allowed[:agesMax]
 	}
 	byLeader := map[int32][]int{}
@@ -245,7 +248,8 @@ func (m *Monitor) readNextRecords(ctx context.Context, a *inspect.Admin, topics 
 	}
 	all.Wait()
 	if i := slices.IndexFunc(wanted, func(o *lag.Offset) bool { return m.isDenied(o.Topic) }); i >= 0 {
-		warnings = append(warnings, "the lag in seconds needs Read on the topic "+wanted[i].Topic+", because it is the age of a record")
+		warnings = append(warnings,
+			"the lag in seconds needs Read on the topic "+wanted[i].Topic+", because it is the age of a record")
 	}
 	if err := cmp.Or(errs...); err != nil {
 		warnings = append(warnings, fmt.Sprint("cannot read the lag in seconds of ", err))
@@ -308,8 +312,8 @@ func nextRecord(ctx context.Context, leader *kgo.Broker, topic [16]byte, o lag.O
 	return &lag.Record{Offset: *o.End}, nil
 }
 
-// firstRecord returns the first record from an offset on that a consumer gets, or else the offset for the next fetch. It
-// does not use franz-go's decoder, which unpacks every record without a limit.
+// firstRecord returns the first record from an offset on that a consumer gets, or else the offset for the next fetch.
+// It does not use franz-go's decoder, which unpacks every record without a limit.
 func firstRecord(p kmsg.FetchResponseTopicPartition, offset int64) (found *lag.Record, next int64, _ error) {
 	aborts := inspect.NewAborts(p.AbortedTransactions)
 	for batch, err := range recordbatch.Split(p.RecordBatches) {

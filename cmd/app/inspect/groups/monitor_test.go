@@ -25,7 +25,9 @@ import (
 
 // laggingGroups returns a cluster with groups that have a lag of 2 in each partition of the topic orders.
 func laggingGroups(t testing.TB, brokers, groups int, partitions int32) (*brokerdtest.Cluster, *inspect.Cluster) {
-	c := brokerdtest.New(t, 1, brokers, func(cfg *brokerd.Config) { cfg.OffsetsTopic.Partitions, cfg.OffsetsTopic.Replicas = int32(brokers), 1 })
+	c := brokerdtest.New(t, 1, brokers, func(cfg *brokerd.Config) {
+		cfg.OffsetsTopic.Partitions, cfg.OffsetsTopic.Replicas = int32(brokers), 1
+	})
 	c.CreateTopic("orders", partitions, 1, nil)
 	client, offsets := c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner())), kadm.Offsets{}
 	var records []*kgo.Record
@@ -45,7 +47,10 @@ func laggingGroups(t testing.TB, brokers, groups int, partitions int32) (*broker
 		})
 	}
 	all.Wait()
-	cluster := inspect.New(inspect.Config{Controllers: []string{c.Quorum.Nodes[0].Addr}, Dial: c.Quorum.Net.Host("tool").Dial, Timeout: 10 * time.Second, Version: "test"})
+	cluster := inspect.New(inspect.Config{
+		Controllers: []string{c.Quorum.Nodes[0].Addr},
+		Dial:        c.Quorum.Net.Host("tool").Dial, Timeout: 10 * time.Second, Version: "test",
+	})
 	t.Cleanup(cluster.Close)
 	return c, cluster
 }
@@ -70,7 +75,9 @@ func TestADeadBrokerFailsOnlyItsOwnGroupsAndPartitions(t *testing.T) {
 		if err != nil || !errors.Is(r.Value[0].Err, kerr.CoordinatorNotAvailable) {
 			t.Fatalf("got %+v, %v", r, err)
 		}
-		if g := r.Value[1]; g.Err != nil || *g.Lag != 2 || !slices.ContainsFunc(g.Offsets, func(o lag.Offset) bool { return o.Offline && o.End == nil && o.Lag == nil }) {
+		if g := r.Value[1]; g.Err != nil || *g.Lag != 2 || !slices.ContainsFunc(g.Offsets, func(o lag.Offset) bool {
+			return o.Offline && o.End == nil && o.Lag == nil
+		}) {
 			t.Errorf("the lag of an offline partition must be unknown: %+v", g)
 		}
 	})

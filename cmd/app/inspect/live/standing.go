@@ -47,7 +47,8 @@ func (v *View) Facts(m *past.Moment, brokers ...int32) explain.Facts {
 	if d := v.Doctor(); d != nil && !d.Stale {
 		return m.Facts(d.Findings(), brokers...)
 	}
-	pending := finding.Note(finding.Unchecked, advice.Step{}, "the metadata shows no problem; doctor is still checking the nodes")
+	pending := finding.Note(finding.Unchecked, advice.Step{},
+		"the metadata shows no problem; doctor is still checking the nodes")
 	pending.Everything = true
 	return m.Facts([]*finding.Finding{pending}, brokers...)
 }
@@ -94,20 +95,23 @@ func (v *View) PartitionVerdict(m *past.Moment, t past.TopicSummary, n int32) pa
 	case past.UnderReplicated:
 		state, effect = "is under-replicated", inSync+", so it still accepts writes"
 	case past.BelowMinISR:
-		state, effect = "refuses writes with acks=all", fmt.Sprintf("%s, and min.insync.replicas requires %d", inSync, p.RequiredISR(t.MinISR))
+		state, effect = "refuses writes with acks=all", fmt.Sprintf("%s, and min.insync.replicas requires %d",
+			inSync, p.RequiredISR(t.MinISR))
 	case past.Leaderless:
 		state, effect = "has no leader", "it accepts no writes and serves no reads"
 	}
 	return v.whyUnhealthy(m, past.Verdict{Level: levelOf(health), Headline: name + " " + state, Detail: effect, Command: m.Explain(name)}, about, p)
 }
 
-// whyUnhealthy completes a headline with the states of the replicas. The next step is that of the one that matters most.
+// whyUnhealthy completes a headline with the states of the replicas.
+// The next step is that of the one that matters most.
 func (v *View) whyUnhealthy(m *past.Moment, verdict past.Verdict, about []*finding.Finding, partitions ...fsm.Partition) past.Verdict {
 	var why explain.Standing
 	words, weight := map[int32]string{}, -1
 	for _, p := range partitions {
 		if p.AwaitingInventory {
-			why.Finding = *finding.New(finding.NotReady, advice.Next("see `skiff quorum awaiting`"), "not all replicas have reported their logs since a restore or an undelete")
+			why.Finding = *finding.New(finding.NotReady, advice.Next("see `skiff quorum awaiting`"),
+				"not all replicas have reported their logs since a restore or an undelete")
 			break
 		}
 		facts := v.Facts(m, p.Replicas...)
@@ -141,7 +145,10 @@ func weightOf(p fsm.Partition, id int32, s explain.Standing) int {
 }
 
 func levelOf(h past.Health) finding.Level {
-	return [...]finding.Level{past.Healthy: finding.LevelOK, past.UnderReplicated: finding.LevelWarning, past.BelowMinISR: finding.LevelFailure, past.Leaderless: finding.LevelFailure}[h]
+	return [...]finding.Level{
+		past.Healthy: finding.LevelOK, past.UnderReplicated: finding.LevelWarning,
+		past.BelowMinISR: finding.LevelFailure, past.Leaderless: finding.LevelFailure,
+	}[h]
 }
 
 func isOrAre(n int) string {
@@ -175,7 +182,8 @@ func WorstPartitions(t past.TopicSummary) (list []fsm.Partition) {
 	return list
 }
 
-// TopicVerdict describes a topic by its worst partitions. examples is the result of [WorstPartitions], which a caller can reuse.
+// TopicVerdict describes a topic by its worst partitions.
+// examples is the result of [WorstPartitions], which a caller can reuse.
 func (v *View) TopicVerdict(m *past.Moment, t past.TopicSummary, examples []fsm.Partition) past.Verdict {
 	n, health := t.Worst()
 	facts := v.Facts(m)
@@ -204,7 +212,8 @@ func (v *View) TopicVerdict(m *past.Moment, t past.TopicSummary, examples []fsm.
 	}
 	worst, _ := t.Topic.Partition(n)
 	return v.whyUnhealthy(m, past.Verdict{
-		Level: levelOf(health), Headline: fmt.Sprintf("%d of %d partitions %s", count, t.Partitions, state), Detail: effect, Command: m.Explain(fmt.Sprintf("%s-%d", t.Name, n)),
+		Level: levelOf(health), Headline: fmt.Sprintf("%d of %d partitions %s",
+			count, t.Partitions, state), Detail: effect, Command: m.Explain(fmt.Sprintf("%s-%d", t.Name, n)),
 	}, facts.AboutPartition(t.Name, n, worst), examples...)
 }
 
@@ -215,13 +224,16 @@ func (v *View) ClusterVerdict(m *past.Moment) past.Verdict { return m.Verdict(v.
 func (v *View) BrokerVerdict(m *past.Moment, id int32) past.Verdict {
 	facts := v.Facts(m, id)
 	s := facts.OfBroker(id)
-	verdict := past.Verdict{Level: s.Level, Headline: fmt.Sprintf("Broker %d is %s.", id, s.Word), Command: m.Explain("broker", fmt.Sprint(id))}
+	verdict := past.Verdict{Level: s.Level, Headline: fmt.Sprintf("Broker %d is %s.",
+		id, s.Word), Command: m.Explain("broker", fmt.Sprint(id))}
 	switch b, _ := m.Summary().Broker(id); {
 	case facts.Running(id) && b.OutOfSync > 0:
 		verdict.Level = finding.LevelWarning
-		verdict.Headline = fmt.Sprintf("Broker %d runs, but %d of its %d replicas %s out of sync.", id, b.OutOfSync, b.Replicas, isOrAre(b.OutOfSync))
+		verdict.Headline = fmt.Sprintf("Broker %d runs, but %d of its %d replicas %s out of sync.",
+			id, b.OutOfSync, b.Replicas, isOrAre(b.OutOfSync))
 	case s.Level == finding.LevelOK:
-		verdict = past.Verdict{Level: s.Level, Headline: fmt.Sprintf("Broker %d is healthy.", id), Detail: "None of its replicas is out of sync."}
+		verdict = past.Verdict{Level: s.Level, Headline: fmt.Sprintf("Broker %d is healthy.",
+			id), Detail: "None of its replicas is out of sync."}
 	case s.Level == finding.LevelNote && m.Live:
 		verdict.Command = s.Command
 	}

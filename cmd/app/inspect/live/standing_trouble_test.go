@@ -35,7 +35,9 @@ func TestPartitionOnAFullDiskIsNotCalledHealthy(t *testing.T) {
 		}
 		topic, holder := m.Summary().Topics[0], c.Partition("orders", 0).Leader
 		for full, want := range map[int32]finding.Level{holder: finding.LevelWarning, 3 - holder: finding.LevelOK} {
-			d := &Diagnosis{Report: &doctor.Report{Problems: []*finding.Finding{finding.New(finding.Disk, advice.Next("enlarge it"), "the disk is full").Of(full)}}, Time: time.Now()}
+			d := &Diagnosis{Report: &doctor.Report{
+				Problems: []*finding.Finding{finding.New(finding.Disk, advice.Next("enlarge it"), "the disk is full").Of(full)},
+			}, Time: time.Now()}
 			d.situation, _ = v.situation()
 			v.update(func() bool { v.diagnosis = d; return true })
 			for _, got := range []past.Verdict{v.PartitionVerdict(m, topic, 0), v.TopicVerdict(m, topic, nil)} {

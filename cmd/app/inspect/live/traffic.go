@@ -66,7 +66,8 @@ func (m *TrafficMonitor) readBrokers(ctx context.Context) map[string]float64 {
 		if t := r.GetHealth().GetTraffic(); t != nil {
 			m.brokers.Add(now.Add(-inspect.Milliseconds(r.GetAgeMs())), map[string]float64{
 				fmt.Sprint(id, " records"): float64(t.GetRecordsIn()), fmt.Sprint(id, " in"): float64(t.GetBytesIn()),
-				fmt.Sprint(id, " out"): float64(t.GetBytesOut()), fmt.Sprint(id, " replication"): float64(t.GetReplicationBytesOut()),
+				fmt.Sprint(id, " out"): float64(t.GetBytesOut()), fmt.Sprint(id,
+					" replication"): float64(t.GetReplicationBytesOut()),
 			})
 		}
 	}

@@ -37,7 +37,8 @@ func TestTrafficMonitorMeasuresASteadyProducer(t *testing.T) {
 		records, _ := m.Broker(1).RecordsIn.Last()
 		bytes, _ := m.Broker(1).BytesIn.Last()
 		if topic < 1.7 || topic > 2.3 || records < 1.7 || records > 2.3 || bytes < 1000*records || bytes > 1100*records {
-			t.Errorf("got %v records a second for the topic, and %v with %v bytes for the broker; want 2 with 2140", topic, records, bytes)
+			t.Errorf("got %v records a second for the topic, and %v with %v bytes for the broker; want 2 with 2140",
+				topic, records, bytes)
 		}
 		c.Crash(c.Broker(1))
 		time.Sleep(20 * time.Second)
@@ -58,5 +59,6 @@ func appendRecords(t *testing.T, cl *kgo.Client, topic string, n int) {
 }
 
 func leaderAckClient(c *brokerdtest.Cluster) *kgo.Client {
-	return c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
+	return c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
 }

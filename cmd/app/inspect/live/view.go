@@ -17,7 +17,8 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// firstLoadWait limits how long [View.At] waits for the history after the first image. The first page then has a time line.
+// firstLoadWait limits how long [View.At] waits for the history after the first image.
+// The first page then has a time line.
 const firstLoadWait = 2 * time.Second
 
 // ViewState says whether a [View] is current.
@@ -152,8 +153,8 @@ func wake(c chan struct{}) {
 	}
 }
 
-// At returns the moment that [inspect.ParseMoment] accepts, or the newest for "". It asks the quorum only for a moment that is
-// not in memory. Before the first image, it waits until that arrives or the connection fails.
+// At returns the moment that [inspect.ParseMoment] accepts, or the newest for "". It asks the quorum only for a moment
+// that is not in memory. Before the first image, it waits until that arrives or the connection fails.
 func (v *View) At(ctx context.Context, moment string) (*past.Moment, error) {
 	t, err := v.awaitTimeline(ctx)
 	if err != nil {
@@ -200,7 +201,8 @@ func (v *View) awaitTimeline(ctx context.Context) (*past.Timeline, error) {
 		case <-changed:
 		case <-waited:
 		case <-ctx.Done():
-			return nil, exit.Failed("check the nodes with `skiff quorum status`", "the metadata has not arrived yet: %v", context.Cause(ctx))
+			return nil, exit.Failed("check the nodes with `skiff quorum status`",
+				"the metadata has not arrived yet: %v", context.Cause(ctx))
 		}
 	}
 }
@@ -213,8 +215,10 @@ func (v *View) askQuorum(ctx context.Context, t *past.Timeline, at *quorumv1.AsO
 	v.mu.Unlock()
 	switch {
 	case at.GetMetadataOffset() > now.Offset:
-		return nil, exit.Failed("choose a moment on the time line", "metadata offset %d does not exist yet: the newest is %d", at.GetMetadataOffset(), now.Offset)
-	case old != nil && inspect.IsOffset(at) && old.AppliedOffset() == at.GetMetadataOffset() && old.Lineage().ID == now.Image.Lineage().ID:
+		return nil, exit.Failed("choose a moment on the time line",
+			"metadata offset %d does not exist yet: the newest is %d", at.GetMetadataOffset(), now.Offset)
+	case old != nil && inspect.IsOffset(at) && old.AppliedOffset() == at.GetMetadataOffset() &&
+		old.Lineage().ID == now.Image.Lineage().ID:
 		return t.Of(old), nil
 	case status.State == ViewUnreachable:
 		return nil, exit.Failed(status.Fix, "the moment %s is not in memory, and %s", moment, status.Cause)
@@ -223,7 +227,8 @@ func (v *View) askQuorum(ctx context.Context, t *past.Timeline, at *quorumv1.AsO
 	case v.asking <- struct{}{}:
 		defer func() { <-v.asking }()
 	case <-ctx.Done():
-		return nil, exit.Failed("try again", "the moment %s is not in memory, and the quorum is still reading another one", moment)
+		return nil, exit.Failed("try again",
+			"the moment %s is not in memory, and the quorum is still reading another one", moment)
 	}
 	r, err := v.cluster.ImageAt(ctx, moment)
 	if err != nil {

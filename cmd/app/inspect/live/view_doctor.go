@@ -116,14 +116,15 @@ func (v *View) diagnose(ctx context.Context) {
 		v.update(func() bool {
 			last := v.diagnosis
 			v.diagnosis = d
-			return last == nil || last.situation != before || d.Time.Sub(last.Time) > 2*diagnosisInterval || !reflect.DeepEqual(last.Report, d.Report)
+			return last == nil || last.situation != before ||
+				d.Time.Sub(last.Time) > 2*diagnosisInterval || !reflect.DeepEqual(last.Report, d.Report)
 		})
 		sleep.For(ctx, diagnosisPause)
 	}
 }
 
-// Explain is like [doctor.Explain], but works from memory and ignores q.Moment. For a live moment it adds the findings of
-// the latest diagnosis.
+// Explain is like [doctor.Explain], but works from memory and ignores q.Moment. For a live moment it adds the findings
+// of the latest diagnosis.
 func (v *View) Explain(m *past.Moment, q doctor.Question) ([]explain.Explanation, error) {
 	var brokers []int32
 	for b := range m.Image.Brokers() {

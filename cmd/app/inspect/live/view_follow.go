@@ -79,7 +79,8 @@ func (v *View) position() (fsm.LineageID, int64) {
 	return img.Lineage().ID, img.NextOffset()
 }
 
-// image lets a node notice that its disks were rolled back. It then sends a snapshot instead of entries that do not fit.
+// image lets a node notice that its disks were rolled back.
+// It then sends a snapshot instead of entries that do not fit.
 func (v *View) image() *fsm.Image {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -101,7 +102,8 @@ func (v *View) onSnapshot(img *fsm.Image) error {
 func (v *View) onEntry(e *controllerv1.EntryApplied) error {
 	err := v.build(func(b *past.Builder) error { return b.Append(e) })
 	if err != nil {
-		failed := exit.Failed("run the console from a build that is as new as the quorum", "cannot apply the entry at metadata offset %d: %v", e.GetFirstMetadataOffset(), err)
+		failed := exit.Failed("run the console from a build that is as new as the quorum",
+			"cannot apply the entry at metadata offset %d: %v", e.GetFirstMetadataOffset(), err)
 		v.update(func() bool { v.stream.fresh, v.stream.err = true, failed; return false })
 	}
 	return err
@@ -162,7 +164,8 @@ func (v *View) fillGaps(ctx context.Context) error {
 			for _, r := range v.missing() {
 				if n.Silent() {
 					failed = fmt.Errorf("%s: %s", n.Address, n.Trouble)
-				} else if err := v.replay(ctx, n.Address, r); err != nil && client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST {
+				} else if err := v.replay(ctx, n.Address, r); err != nil &&
+					client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST {
 					failed = err // INVALID_REQUEST means that the node keeps no history
 				}
 			}
@@ -251,8 +254,8 @@ func (v *View) watch(ctx context.Context) {
 	}
 }
 
-// judge returns the status of a silent stream, or false if it may resume at any moment. It restarts a stream that cannot
-// continue in this quorum. The caller holds mu.
+// judge returns the status of a silent stream, or false if it may resume at any moment. It restarts a stream that
+// cannot continue in this quorum. The caller holds mu.
 func (v *View) judge(q inspect.QuorumStatus, stalled time.Duration) (ViewStatus, bool) {
 	c, node := v.cluster, q.Reference()
 	if node == nil {
@@ -270,13 +273,16 @@ func (v *View) judge(q inspect.QuorumStatus, stalled time.Duration) (ViewStatus,
 	switch {
 	case !node.Active:
 		answering := len(slices.DeleteFunc(slices.Clone(q.Nodes), inspect.Node.Silent))
-		return statusOfError(ViewNoController, fmt.Errorf("no controller is active, so the metadata cannot change; %d of %d quorum nodes respond", answering, len(q.Nodes))), true
+		return statusOfError(ViewNoController,
+			fmt.Errorf("no controller is active, so the metadata cannot change; %d of %d quorum nodes respond",
+				answering, len(q.Nodes))), true
 	case v.timeline != nil && !v.stream.fresh && !canContinue(node, v.timeline.Image()):
 		v.restart()
 	case v.stream.err != nil:
 		return statusOfError(ViewRefused, v.stream.err), true
 	case stalled > stallMax:
-		return statusOfError(ViewUnreachable, fmt.Errorf("the active controller at %s responds, but has sent no metadata for %s", node.Address, stallMax)), true
+		return statusOfError(ViewUnreachable,
+			fmt.Errorf("the active controller at %s responds, but has sent no metadata for %s", node.Address, stallMax)), true
 	}
 	return ViewStatus{}, false
 }

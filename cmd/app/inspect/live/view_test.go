@@ -91,8 +91,10 @@ func stir(t *testing.T, c *brokerdtest.Cluster, topic string) {
 	c.CreateTopic(topic, 3, 3, map[string]*string{"min.insync.replicas": new("2")})
 	c.CreateTopic("gone", 1, 1, nil)
 	_, err1 := admin.DeleteTopic(t.Context(), "gone")
-	_, err2 := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: topic}})
-	_, err3 := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "retention.ms", Value: new("1000000")}}, topic)
+	_, err2 := admin.AlterUserSCRAMs(t.Context(), nil,
+		[]kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: topic}})
+	_, err3 := admin.AlterTopicConfigs(t.Context(),
+		[]kadm.AlterConfig{{Name: "retention.ms", Value: new("1000000")}}, topic)
 	if err1 != nil || err2 != nil || err3 != nil {
 		t.Fatal(err1, err2, err3)
 	}
@@ -118,7 +120,9 @@ func stirredView(t *testing.T, limits past.Limits) (*brokerdtest.Cluster, *View,
 
 func TestViewEqualsTheQuorumAtEveryMoment(t *testing.T) {
 	t.Parallel()
-	for name, limits := range map[string]past.Limits{"in memory": {BlockRecords: 16}, "mostly dropped": {BlockRecords: 8, Bytes: 16 << 10}} {
+	for name, limits := range map[string]past.Limits{
+		"in memory": {BlockRecords: 16}, "mostly dropped": {BlockRecords: 8, Bytes: 16 << 10},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -132,7 +136,8 @@ func TestViewEqualsTheQuorumAtEveryMoment(t *testing.T) {
 						t.Fatal(err)
 					}
 					if got := mustAt(t, v, moment).Image; got.Digest() != want.Digest() {
-						t.Fatalf("at %s, the view has metadata offset %d and digest %s; the quorum has %d and %s", moment, got.AppliedOffset(), got.Digest(), want.AppliedOffset(), want.Digest())
+						t.Fatalf("at %s, the view has metadata offset %d and digest %s; the quorum has %d and %s",
+							moment, got.AppliedOffset(), got.Digest(), want.AppliedOffset(), want.Digest())
 					}
 				}
 				for i := range (now.Offset | 3) + 1 {
@@ -145,7 +150,8 @@ func TestViewEqualsTheQuorumAtEveryMoment(t *testing.T) {
 						check(inspect.TimeText(ms), &quorumv1.AsOf{Moment: &quorumv1.AsOf_TimeMs{TimeMs: ms}})
 					}
 				}
-				if _, err := v.At(t.Context(), fmt.Sprint(now.Offset+1000)); err == nil || !strings.Contains(err.Error(), "does not exist yet") {
+				if _, err := v.At(t.Context(), fmt.Sprint(now.Offset+1000)); err == nil ||
+					!strings.Contains(err.Error(), "does not exist yet") {
 					t.Errorf("a future offset: %v", err)
 				}
 			})
@@ -248,10 +254,12 @@ func TestViewFollowsARestoreAndAnotherCluster(t *testing.T) {
 		c.DestroyQuorum()
 		c.Restore(backup, witness)
 		now := awaitCurrent(t, v, c)
-		if gaps := now.Marks(past.Window{}).Gaps; len(gaps) != 1 || gaps[0].Kind != past.GapLineage || gaps[0].From.Offset < lost.Offset {
+		gaps := now.Marks(past.Window{}).Gaps
+		if len(gaps) != 1 || gaps[0].Kind != past.GapLineage || gaps[0].From.Offset < lost.Offset {
 			t.Errorf("gaps: %+v", gaps)
 		}
-		if _, ok := mustAt(t, v, lost.Offset).Image.TopicByName("lost"); !ok || !strings.Contains(now.Verdict().Headline, "restored") {
+		_, ok := mustAt(t, v, lost.Offset).Image.TopicByName("lost")
+		if !ok || !strings.Contains(now.Verdict().Headline, "restored") {
 			t.Errorf("the view has lost the past before the restore, or has the verdict %+v", now.Verdict())
 		}
 
@@ -262,7 +270,9 @@ func TestViewFollowsARestoreAndAnotherCluster(t *testing.T) {
 		if oldest := mustAt(t, v, now.Oldest.Offset).Image; oldest.ClusterID() == backup.ClusterID() {
 			t.Errorf("the time line mixes two clusters")
 		}
-		awaitView(t, pinned, 5*time.Second, "complaint", func() bool { return strings.Contains(pinned.Status().Cause, "belongs to cluster") })
+		awaitView(t, pinned, 5*time.Second, "complaint", func() bool {
+			return strings.Contains(pinned.Status().Cause, "belongs to cluster")
+		})
 		if id := mustAt(t, pinned, "").Image.ClusterID(); id != cfg.ClusterID {
 			t.Errorf("the pinned view shows cluster %s", id)
 		}
@@ -303,7 +313,8 @@ func TestViewDoesNotContinueInARolledBackQuorum(t *testing.T) {
 			node.Dir = backup
 			restartAndSet("log.retention.bytes", changes)
 			q.Net.Rejoin("console", node.Name)
-			if gaps := awaitCurrent(t, v, c).Marks(past.Window{}).Gaps; changes > 1 && (len(gaps) != 1 || !strings.Contains(gaps[0].Reason, "rolled back")) {
+			gaps := awaitCurrent(t, v, c).Marks(past.Window{}).Gaps
+			if changes > 1 && (len(gaps) != 1 || !strings.Contains(gaps[0].Reason, "rolled back")) {
 				t.Errorf("gaps: %+v", gaps)
 			}
 		})
@@ -315,7 +326,9 @@ func TestViewFillsWhatItMissed(t *testing.T) {
 	t.Parallel()
 	for historyBytes, want := range map[int64][]past.GapKind{0: nil, -1: {past.GapStart, past.GapMissing}} {
 		synctest.Test(t, func(t *testing.T) {
-			c := brokerdtest.NewWith(t, 1, 1, nil, func(cfg *quorum.Config) { cfg.History.MaxBytes, cfg.SnapshotInterval = historyBytes, time.Second })
+			c := brokerdtest.NewWith(t, 1, 1, nil, func(cfg *quorum.Config) {
+				cfg.History.MaxBytes, cfg.SnapshotInterval = historyBytes, time.Second
+			})
 			q, node := c.Quorum, c.Quorum.Nodes[0]
 			v := startView(t, configOf(q), past.Limits{})
 			before := awaitCurrent(t, v, c)
@@ -335,7 +348,8 @@ func TestViewFillsWhatItMissed(t *testing.T) {
 			for _, g := range now.Marks(past.Window{}).Gaps {
 				gaps = append(gaps, g.Kind)
 			}
-			if missed := len(now.Changes(past.Query{Text: "missed"}).Events); !slices.Equal(gaps, want) || (missed == 10) != (want == nil) || v.Status().LoadError != "" {
+			missed := len(now.Changes(past.Query{Text: "missed"}).Events)
+			if !slices.Equal(gaps, want) || (missed == 10) != (want == nil) || v.Status().LoadError != "" {
 				t.Errorf("history of %d bytes: gaps %v, %d changes, status %+v", historyBytes, gaps, missed, v.Status())
 			}
 			for _, moment := range []string{fmt.Sprint(before.Offset + 3), missedAt} {
@@ -387,7 +401,9 @@ func TestViewSaysWhyItHasNoMetadata(t *testing.T) {
 		q := quorumtest.Start(t, 1, nil)
 		q.Init()
 		awaitController(q)
-		for address, want := range map[string]string{"absent:9093": "no answer from the quorum at absent:9093", "": "needs the quorum's addresses"} {
+		for address, want := range map[string]string{
+			"absent:9093": "no answer from the quorum at absent:9093", "": "needs the quorum's addresses",
+		} {
 			cfg := configOf(q)
 			cfg.Controllers = strings.Fields(address)
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)

@@ -21,7 +21,8 @@ type Limits struct {
 }
 
 const (
-	// defaultBytes holds about 120,000 changes of single partitions. With its garbage, the console then stays below 200 MB.
+	// defaultBytes holds about 120,000 changes of single partitions.
+	// With its garbage, the console then stays below 200 MB.
 	defaultBytes = 64 << 20
 	// defaultBlockRecords keeps the fold of a block near 10 ms.
 	defaultBlockRecords = 4096
@@ -44,10 +45,12 @@ type block struct {
 	flags stepFlags
 }
 
-// continues reports whether b starts where previous ends. After a rollback of the quorum's disks, only the time differs.
+// continues reports whether b starts where previous ends.
+// After a rollback of the quorum's disks, only the time differs.
 func (b *block) continues(previous *block) bool {
 	base, end := b.base, previous.end
-	return base.NextOffset() == end.NextOffset() && base.Lineage().ID == end.Lineage().ID && base.LastBatchTimeMs() == end.LastBatchTimeMs()
+	return base.NextOffset() == end.NextOffset() && base.Lineage().ID == end.Lineage().ID &&
+		base.LastBatchTimeMs() == end.LastBatchTimeMs()
 }
 
 // Builder collects the history from the streams of the quorum. It is not safe for concurrent use.
@@ -90,7 +93,8 @@ func (b *Builder) Begin(img *fsm.Image) {
 
 // open starts a block. Its image counts with at most bytesMax.
 func (b *Builder) open(img *fsm.Image, bytesMax int) {
-	bytes := min(bytesMax, bytesPerRecord+img.NumPartitions()*bytesPerPartition+img.NumTopics()*bytesPerTopic+img.NumACLs()*bytesPerACL)
+	bytes := min(bytesMax,
+		bytesPerRecord+img.NumPartitions()*bytesPerPartition+img.NumTopics()*bytesPerTopic+img.NumACLs()*bytesPerACL)
 	b.blocks, b.bytes = append(b.blocks, block{base: img, end: img, bytes: bytes}), b.bytes+bytes
 }
 
@@ -109,7 +113,8 @@ func (b *Builder) Append(e *controllerv1.EntryApplied) error {
 		return err
 	}
 	if lineage != img.Lineage().ID || e.GetFirstMetadataOffset() != img.NextOffset() {
-		return fmt.Errorf("received metadata offset %d of lineage %s, expected %d of %s", e.GetFirstMetadataOffset(), lineage, img.NextOffset(), img.Lineage().ID)
+		return fmt.Errorf("received metadata offset %d of lineage %s, expected %d of %s",
+			e.GetFirstMetadataOffset(), lineage, img.NextOffset(), img.Lineage().ID)
 	}
 	for _, batch := range envelope.GetBatches() {
 		if err := b.appendBatch(batch, e.GetControllerEpoch()); err != nil {

@@ -18,7 +18,8 @@ func (w *world) churn(topics, changes int) {
 	}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range changes {
-		w.add("broker", "isr_altered", w.isr(fmt.Sprint("topic", random.IntN(topics)), random.Int32N(100), []int32{1, 2, 3}[:1+random.IntN(3)]...))
+		w.add("broker", "isr_altered",
+			w.isr(fmt.Sprint("topic", random.IntN(topics)), random.Int32N(100), []int32{1, 2, 3}[:1+random.IntN(3)]...))
 	}
 }
 
@@ -68,7 +69,8 @@ func TestFillTakesOnlyBlocksThatFit(t *testing.T) {
 	b.Begin(w.at(2).Image)
 	b.Begin(w.at(5).Image)
 	before := b.Timeline()
-	if got, want := b.Missing(100), []Range{{3, 6}, {1, 3}}; !slices.Equal(got, want) || !slices.Equal(b.Missing(2), []Range{{4, 6}}) {
+	if got, want := b.Missing(100), []Range{{3, 6}, {1, 3}}; !slices.Equal(got, want) ||
+		!slices.Equal(b.Missing(2), []Range{{4, 6}}) {
 		t.Errorf("missing %v, want %v", got, want)
 	}
 	if m := before.Now(); m.Previous != 2 || before.Of(w.at(2).Image).Next != 5 {
@@ -77,7 +79,8 @@ func TestFillTakesOnlyBlocksThatFit(t *testing.T) {
 	b.Fill(newWorld(t, Limits{}).Builder) // one block, which overlaps
 	b.Fill(w.Builder)
 	b.Fill(w.Builder)
-	if got := offsetsOf(b.Timeline().Now().Changes(Query{}).Events); !slices.Equal(got, []int64{5, 4, 3, 2, 1}) || len(b.Missing(100)) > 0 {
+	if got := offsetsOf(b.Timeline().Now().Changes(Query{}).Events); !slices.Equal(got, []int64{5, 4, 3, 2, 1}) ||
+		len(b.Missing(100)) > 0 {
 		t.Errorf("events %v, missing %v", got, b.Missing(100))
 	}
 	if _, err := before.At(3); !errors.Is(err, ErrNotHeld) {

@@ -72,7 +72,8 @@ type Query struct {
 	Failures bool
 	// Before excludes the events from this offset on, unless it is 0.
 	Before int64
-	// UntilGap excludes the events before the last gap. They cannot be named as causes, because the gap may hide a later one.
+	// UntilGap excludes the events before the last gap.
+	// They cannot be named as causes, because the gap may hide a later one.
 	UntilGap bool
 	// Limit is the number of events: 50 by default, and at most 200.
 	Limit int
@@ -156,7 +157,8 @@ func subjectIn(words []string, img *fsm.Image) (Subject, bool) {
 	return Partition(name[:at], int32(n)), err == nil && hasTopic && !isTopic
 }
 
-// appendLower appends text with its ASCII letters in lower case. Unlike bytes.ToLower, it keeps encoded messages intact.
+// appendLower appends text with its ASCII letters in lower case.
+// Unlike bytes.ToLower, it keeps encoded messages intact.
 func appendLower[T string | []byte](to []byte, text T) []byte {
 	start := len(to)
 	to = append(to, text...)
@@ -208,7 +210,8 @@ func (f *filter) selects(c *partitionChange) bool {
 	if f.Subject.kind == "" {
 		return !c.withTopic
 	}
-	return f.Subject.kind == "topic" && (f.Subject.partition == c.number || f.Subject.partition < 0) && f.Subject.name == c.topic
+	return f.Subject.kind == "topic" &&
+		(f.Subject.partition == c.number || f.Subject.partition < 0) && f.Subject.name == c.topic
 }
 
 // hasWords reports whether each word is in f.lower or in the name of a changed topic.
@@ -236,7 +239,8 @@ func (f *filter) eventOf(s *step) (Event, bool) {
 	e := Event{Offset: s.last, Time: timeOf(s.timeMs), Lane: Lanes[s.lane], Failure: s.is(failure), Cause: explain.Reason(d), Effect: s.effect(d), Detail: d}
 	if subject := f.Subject; subject.kind != "" {
 		d.Changes = slices.DeleteFunc(d.Changes, func(c *quorumv1.HistoryChange) bool {
-			return (c.GetKind() != subject.kind || c.GetSubject() != subject.name) && (c.GetKind() != "config" || c.GetSubject() != subject.config)
+			return (c.GetKind() != subject.kind || c.GetSubject() != subject.name) &&
+				(c.GetKind() != "config" || c.GetSubject() != subject.config)
 		})
 	}
 	total := len(d.GetChanges())

@@ -51,7 +51,8 @@ func (s *step) classify(batch *metadatav1.Batch, d *fsm.Delta, newEpoch bool) {
 		}
 	}
 	code := batch.GetReason().GetCode()
-	s.set(failure, slices.Contains(failureReasons, code) || e.lostLeader > 0 || e.unclean > 0 || code == "isr_altered" && len(e.left) > 0)
+	s.set(failure, slices.Contains(failureReasons, code) || e.lostLeader > 0 ||
+		e.unclean > 0 || code == "isr_altered" && len(e.left) > 0)
 	if s.changedPartitions > 1 {
 		s.partitionEffect = fmt.Sprintf("%d partitions changed%s", s.changedPartitions, e)
 	}

@@ -76,7 +76,8 @@ func (m *Moment) Marks(w Window) Marks {
 	if w.To.IsZero() {
 		w.To = m.Newest.Time
 	}
-	w = Window{timeOf(w.From.UnixMilli()), timeOf(max(w.To.UnixMilli(), w.From.UnixMilli())), min(cmp.Or(max(w.Buckets, 0), defaultBuckets), bucketsMax)}
+	w = Window{timeOf(w.From.UnixMilli()), timeOf(max(w.To.UnixMilli(),
+		w.From.UnixMilli())), min(cmp.Or(max(w.Buckets, 0), defaultBuckets), bucketsMax)}
 	t := m.timeline
 	if last := t.marks.Load(); last != nil && last.window == w {
 		return last.marks
@@ -151,13 +152,15 @@ func (t *Timeline) gapBefore(i int) (Gap, bool) {
 	}
 	switch {
 	case restored:
-		g.Kind, g.Reason = GapLineage, fmt.Sprintf("the quorum was restored or recovered, and lineage %d starts here", lineage.ID.Number)
+		g.Kind, g.Reason = GapLineage, fmt.Sprintf("the quorum was restored or recovered, and lineage %d starts here",
+			lineage.ID.Number)
 	case i == 0:
 		g.Kind, g.Reason = GapStart, fmt.Sprintf("the time line starts at metadata offset %d; `skiff history --until %d` may have older changes", g.To.Offset, g.To.Offset)
 	case g.From.Offset == g.To.Offset:
 		g.Kind, g.Reason = GapLineage, "the quorum's disks were rolled back, and it has lost some of the earlier changes"
 	default:
-		g.Kind, g.Reason = GapMissing, fmt.Sprintf("no quorum node has sent the changes from metadata offset %d to %d", g.From.Offset+1, g.To.Offset)
+		g.Kind, g.Reason = GapMissing, fmt.Sprintf("no quorum node has sent the changes from metadata offset %d to %d",
+			g.From.Offset+1, g.To.Offset)
 	}
 	return g, true
 }

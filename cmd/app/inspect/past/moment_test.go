@@ -21,8 +21,10 @@ func offsetsOf(events []Event) (list []int64) {
 func TestQueriesSelectEvents(t *testing.T) {
 	w := newWorld(t, Limits{BlockRecords: 4})
 	orders, archive := w.create("orders", 12), w.create("Orders-old", 1)
-	one, eleven := w.add("broker", "isr_altered", w.isr("orders", 1, 1, 2)), w.add("broker", "isr_altered", w.isr("orders", 11, 1, 2))
-	back, config := w.add("broker", "isr_altered", w.isr("orders", 1, 1, 2, 3), w.isr("orders", 11, 1, 2, 3)), w.minISR("orders", "2")
+	one, eleven := w.add("broker", "isr_altered",
+		w.isr("orders", 1, 1, 2)), w.add("broker", "isr_altered", w.isr("orders", 11, 1, 2))
+	back, config := w.add("broker", "isr_altered", w.isr("orders", 1, 1, 2, 3),
+		w.isr("orders", 11, 1, 2, 3)), w.minISR("orders", "2")
 	for _, c := range []struct {
 		query Query
 		want  []int64
@@ -50,7 +52,8 @@ func TestQueriesSelectEvents(t *testing.T) {
 		t.Errorf("the causes of orders-11 are %v", got)
 	}
 	e := w.at(back).Changes(Query{Limit: 1, ChangesMax: 1}).Events[0]
-	if d := e.Detail; e.Effect != "2 partitions changed: broker 3 joined the ISR" || d.GetChangesLeftOut() != 1 || d.GetChanges()[0].GetText() != "orders-1: ISR [1 2] -> [1 2 3]" {
+	if d := e.Detail; e.Effect != "2 partitions changed: broker 3 joined the ISR" ||
+		d.GetChangesLeftOut() != 1 || d.GetChanges()[0].GetText() != "orders-1: ISR [1 2] -> [1 2 3]" {
 		t.Errorf("the event is %+v", e)
 	}
 }
@@ -93,11 +96,13 @@ func TestMarksShowTheFailureOfABucket(t *testing.T) {
 	for _, m := range w.at(1).Marks(Window{Buckets: 2}).Marks {
 		got = append(got, fmt.Sprint(m.Lane, " ", m.Bucket, m.Events, m.Changes, m.Failure, m.Offset))
 	}
-	want := []string{"quorum 0 1 1 false 1", "brokers 0 4 4 false 5", fmt.Sprint("brokers 1 4 4 true ", died), fmt.Sprint("partitions 1 1 2 true ", died), "operators 1 1 1 false 10"}
+	want := []string{"quorum 0 1 1 false 1", "brokers 0 4 4 false 5", fmt.Sprint("brokers 1 4 4 true ",
+		died), fmt.Sprint("partitions 1 1 2 true ", died), "operators 1 1 1 false 10"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if marks := w.now().Marks(Window{From: time.Unix(10, 0), Buckets: 1 << 30}); len(marks.Marks) != 1 || marks.Buckets != bucketsMax {
+	marks := w.now().Marks(Window{From: time.Unix(10, 0), Buckets: 1 << 30})
+	if len(marks.Marks) != 1 || marks.Buckets != bucketsMax {
 		t.Errorf("the last second has %+v", marks)
 	}
 }
@@ -115,7 +120,8 @@ func TestTermsSpanGaps(t *testing.T) {
 	w.claim(103, 4)
 	format := func(terms []Term) (text string) {
 		for _, term := range terms {
-			text += fmt.Sprintf("%d:%d from %d until %d; ", term.ControllerEpoch, term.Node, term.From.Time.Unix(), max(term.Until.Unix(), 0))
+			text += fmt.Sprintf("%d:%d from %d until %d; ",
+				term.ControllerEpoch, term.Node, term.From.Time.Unix(), max(term.Until.Unix(), 0))
 		}
 		return text
 	}
@@ -136,7 +142,8 @@ func TestVerdictNamesTheCauseAndTheEffect(t *testing.T) {
 		t.Helper()
 		m := w.now()
 		v := m.Verdict()
-		if got := strings.Join([]string{string(v.Level), v.Headline, v.Detail, v.Command.String()}, "|"); got != strings.Join(want, "|") {
+		got := strings.Join([]string{string(v.Level), v.Headline, v.Detail, v.Command.String()}, "|")
+		if got != strings.Join(want, "|") {
 			t.Errorf("the verdict is %q", got)
 		}
 		if fresh := summarize(m.Image, nil); !reflect.DeepEqual(m.Summary(), fresh) {
@@ -148,9 +155,11 @@ func TestVerdictNamesTheCauseAndTheEffect(t *testing.T) {
 	w.create("b", 2)
 	check("ok", "Everything works.", "3 partitions on 3 brokers are fully replicated.", "")
 	lagging := w.add("broker", "isr_altered", w.isr("b", 1, 1, 2))
-	check("warning", "Some replicas are out of sync.", "1 partition has 2 of 3 replicas in sync. It accepts writes.", "skiff explain b-1")
+	check("warning", "Some replicas are out of sync.",
+		"1 partition has 2 of 3 replicas in sync. It accepts writes.", "skiff explain b-1")
 	w.fence(3, true, w.isr("a", 0, 1, 2), w.isr("b", 0, 1, 2))
-	check("warning", "Broker 3 is down.", "3 partitions have 2 of 3 replicas in sync. All of them accept writes.", "skiff explain broker 3")
+	check("warning", "Broker 3 is down.",
+		"3 partitions have 2 of 3 replicas in sync. All of them accept writes.", "skiff explain broker 3")
 	w.register(3)
 	w.minISR("a", "3")
 	check("failure", "Broker 3 is starting.",
@@ -158,18 +167,23 @@ func TestVerdictNamesTheCauseAndTheEffect(t *testing.T) {
 	w.fence(3, false)
 	w.add("controller", "x", w.change("a", 0, &metadatav1.PartitionChange{Leader: new(int32(-1))}), w.isr("b", 0, 1),
 		w.change("b", 1, &metadatav1.PartitionChange{AddingReplicas: &metadatav1.BrokerIDs{Ids: []int32{3}}}))
-	check("failure", "Some partitions are offline.", "1 partition has no leader. 1 partition has 1 of 3 replicas in sync. It accepts writes. 1 partition is moving.", "skiff explain a-0")
+	check("failure", "Some partitions are offline.",
+		"1 partition has no leader. 1 partition has 1 of 3 replicas in sync. It accepts writes. 1 partition is moving.",
+		"skiff explain a-0")
 	s := w.now().Summary()
-	if b, _ := s.Broker(3); b != (BrokerSummary{ID: 3, Replicas: 3, OutOfSync: 2}) || len(s.Moves(5)) != 1 || len(s.Moves(0)) != 0 {
+	b, _ := s.Broker(3)
+	if b != (BrokerSummary{ID: 3, Replicas: 3, OutOfSync: 2}) || len(s.Moves(5)) != 1 || len(s.Moves(0)) != 0 {
 		t.Errorf("broker 3 is %+v, and the moves are %v", b, s.Moves(5))
 	}
-	if got, want := w.at(lagging).Verdict().Command.String(), fmt.Sprint("skiff explain b-1 --as-of ", lagging); got != want {
+	if got, want := w.at(lagging).Verdict().Command.String(), fmt.Sprint("skiff explain b-1 --as-of ",
+		lagging); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
 func TestBrokersAreJoinedByState(t *testing.T) {
-	if got := BrokersAre(map[int32]string{1: "down", 3: "starting", 2: "down", 4: "down"}); got != "brokers 1, 2 and 4 are down, and broker 3 is starting" {
+	got := BrokersAre(map[int32]string{1: "down", 3: "starting", 2: "down", 4: "down"})
+	if got != "brokers 1, 2 and 4 are down, and broker 3 is starting" {
 		t.Errorf("got %q", got)
 	}
 }

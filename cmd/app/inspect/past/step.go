@@ -125,14 +125,16 @@ func appendState(to []byte, p *fsm.Partition) ([]byte, error) {
 	return proto.MarshalOptions{}.MarshalAppend(to, r)
 }
 
-// credentialChanges describes the records of SCRAM credentials. A public image has no credentials, so no delta has them.
+// credentialChanges describes the records of SCRAM credentials.
+// A public image has no credentials, so no delta has them.
 func credentialChanges(batch *metadatav1.Batch) (list []*quorumv1.HistoryChange) {
 	for _, r := range batch.GetRecords() {
 		if c := r.GetUserScramCredential(); c != nil {
 			id := fsm.ScramID{User: c.GetName(), Mechanism: fsm.ScramMechanism(c.GetMechanism())}
 			list = append(list, history.CredentialSet(fsm.ScramCredential{ScramID: id, Iterations: c.GetIterations()}))
 		} else if c := r.GetRemoveUserScramCredential(); c != nil {
-			list = append(list, history.CredentialRemoved(fsm.ScramID{User: c.GetName(), Mechanism: fsm.ScramMechanism(c.GetMechanism())}))
+			list = append(list,
+				history.CredentialRemoved(fsm.ScramID{User: c.GetName(), Mechanism: fsm.ScramMechanism(c.GetMechanism())}))
 		}
 	}
 	return list
@@ -157,7 +159,8 @@ func (s *step) event() *quorumv1.HistoryEvent {
 
 // describe returns the change as `skiff history` shows it.
 func (c *partitionChange) describe() *quorumv1.HistoryChange {
-	return history.PartitionChange(c.topic, fsm.PartitionDelta{Partition: c.number, Old: decodeState(c.states[:c.split]), New: decodeState(c.states[c.split:])})
+	return history.PartitionChange(c.topic,
+		fsm.PartitionDelta{Partition: c.number, Old: decodeState(c.states[:c.split]), New: decodeState(c.states[c.split:])})
 }
 
 func decodeState(encoded string) *fsm.Partition {

@@ -62,7 +62,8 @@ type Counts struct {
 func (c Counts) Problems() int { return c.Leaderless + c.BelowMinISR + c.UnderReplicated }
 
 func (c Counts) plus(d Counts) Counts {
-	return Counts{c.Partitions + d.Partitions, c.Leaderless + d.Leaderless, c.BelowMinISR + d.BelowMinISR, c.UnderReplicated + d.UnderReplicated, c.Moving + d.Moving}
+	return Counts{c.Partitions + d.Partitions, c.Leaderless + d.Leaderless, c.BelowMinISR +
+		d.BelowMinISR, c.UnderReplicated + d.UnderReplicated, c.Moving + d.Moving}
 }
 
 // Summary counts the partitions of a moment. Callers share it, and must not modify it.
@@ -138,7 +139,8 @@ func summarize(img *fsm.Image, earlier *Summary) *Summary {
 		}
 	}
 	for b := range img.Brokers() {
-		s.Brokers = append(s.Brokers, BrokerSummary{ID: b.ID, Replicas: img.NumReplicasOf(b.ID), Leads: img.NumLedBy(b.ID), OutOfSync: outOfSync[b.ID]})
+		s.Brokers = append(s.Brokers,
+			BrokerSummary{ID: b.ID, Replicas: img.NumReplicasOf(b.ID), Leads: img.NumLedBy(b.ID), OutOfSync: outOfSync[b.ID]})
 	}
 	return s
 }
@@ -204,7 +206,8 @@ func (s *Summary) Moves(limit int) []Move {
 				return moves
 			}
 			if isMoving(p) {
-				moves = append(moves, Move{Topic: t.Name, Partition: n, Replicas: p.Replicas, Adding: p.Adding, Removing: p.Removing})
+				moves = append(moves,
+					Move{Topic: t.Name, Partition: n, Replicas: p.Replicas, Adding: p.Adding, Removing: p.Removing})
 			}
 		}
 	}

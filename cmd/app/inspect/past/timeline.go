@@ -141,7 +141,8 @@ func (t *Timeline) after(b *block, n int) (*Moment, error) {
 		return t.Of(b.end), nil
 	}
 	img, done, anchor := b.base, 0, n-n%anchorSteps
-	if last := t.memo.image.Load(); last != nil && last.NextOffset() > img.NextOffset() && last.NextOffset() <= b.steps[anchor].first {
+	last := t.memo.image.Load()
+	if last != nil && last.NextOffset() > img.NextOffset() && last.NextOffset() <= b.steps[anchor].first {
 		img, done = last, b.upTo(last.AppliedOffset())
 	}
 	img, err := fold(img, b.steps[done:anchor])
@@ -180,7 +181,8 @@ func (t *Timeline) Of(img *fsm.Image) *Moment {
 	p := pointOf(img)
 	next, gap := t.next(p.Offset)
 	m := &Moment{
-		Image: img, Offset: p.Offset, Time: p.Time, Previous: t.previous(p.Offset), Next: next.Offset, NextTime: next.Time, GapFollows: gap,
+		Image: img, Offset: p.Offset, Time: p.Time, Previous: t.previous(p.Offset),
+		Next: next.Offset, NextTime: next.Time, GapFollows: gap,
 		Oldest: t.blocks[0].start(), Newest: pointOf(t.Image()), timeline: t,
 	}
 	for i := range t.blocks {
@@ -215,7 +217,8 @@ func (t *Timeline) previous(offset int64) int64 {
 	return -1
 }
 
-// next returns the first stop after the offset, and whether it follows a gap. Without one, the result has the offset -1.
+// next returns the first stop after the offset, and whether it follows a gap.
+// Without one, the result has the offset -1.
 func (t *Timeline) next(offset int64) (_ Point, gap bool) {
 	for i := range t.blocks {
 		b := &t.blocks[i]

@@ -32,7 +32,8 @@ func VerdictOf(f *finding.Finding) Verdict {
 
 // With adds the first problem of a list. If all is well otherwise, it adds the first note that needs attention.
 func (v Verdict) With(list []*finding.Finding) Verdict {
-	i, well := slices.IndexFunc(list, (*finding.Finding).IsProblem), v.Level == finding.LevelOK || v.Level == finding.LevelNote
+	i, well := slices.IndexFunc(list, (*finding.Finding).IsProblem), v.Level == finding.LevelOK ||
+		v.Level == finding.LevelNote
 	if i < 0 && well {
 		i = slices.IndexFunc(list, (*finding.Finding).NeedsAttention)
 	}
@@ -98,7 +99,8 @@ func (m *Moment) Verdict(findings ...*finding.Finding) Verdict {
 	case len(s.Brokers) == 0 && s.Partitions == 0:
 		v.Headline, v.Detail, v.Command = "No broker is registered.", "", advice.Args{"skiff", "doctor"}
 	case len(words) > 0:
-		v.Headline, v.Command = human.Sentences(BrokersAre(words)), m.Explain("broker", fmt.Sprint(slices.Min(slices.Collect(maps.Keys(words)))))
+		v.Headline, v.Command = human.Sentences(BrokersAre(words)), m.Explain("broker",
+			fmt.Sprint(slices.Min(slices.Collect(maps.Keys(words)))))
 	case s.Leaderless > 0:
 		v.Headline = "Some partitions are offline."
 	case s.Problems() > 0:
@@ -147,7 +149,8 @@ func (s *Summary) detail() string {
 		}
 	}
 	say(s.Leaderless, "has no leader.", "have no leader.")
-	say(s.BelowMinISR, "is below min.insync.replicas and refuses writes with acks=all.", "are below min.insync.replicas and refuse writes with acks=all.")
+	say(s.BelowMinISR, "is below min.insync.replicas and refuses writes with acks=all.",
+		"are below min.insync.replicas and refuse writes with acks=all.")
 	inSync, accept := s.inSync(), " All of them accept writes."
 	if len(sentences) > 0 {
 		accept = " These accept writes."

@@ -26,7 +26,8 @@ func uuid(n int) []byte { return fmt.Appendf(nil, "%016d", n) }
 // newWorld returns a cluster with the active controller 101 and the active brokers 1 to 3.
 func newWorld(tb testing.TB, limits Limits) *world {
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: fsm.UUID(uuid(1)).String(), Lineage: &metadatav1.LineageID{Number: 1, Uuid: uuid(1)}, NextMetadataOffset: 1,
+		ClusterId: fsm.UUID(uuid(1)).String(),
+		Lineage:   &metadatav1.LineageID{Number: 1, Uuid: uuid(1)}, NextMetadataOffset: 1,
 	})
 	if err != nil {
 		tb.Fatal(err)
@@ -44,10 +45,11 @@ func newWorld(tb testing.TB, limits Limits) *world {
 func (w *world) entry(principal, code string, records ...record) *controllerv1.EntryApplied {
 	img := w.Image()
 	w.seconds++
-	envelope, err := proto.Marshal(&metadatav1.Envelope{Format: fsm.EnvelopeFormat, ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(), Batches: []*metadatav1.Batch{{
-		TimeMs: w.seconds * 1000, Records: records, Reason: &metadatav1.Reason{Code: code, Text: "of the reason " + code},
-		Cause: &metadatav1.Cause{Principal: principal, ClientAddress: "10.0.0.7:41234", RequestKind: "SomeRequest"},
-	}}})
+	envelope, err := proto.Marshal(&metadatav1.Envelope{Format: fsm.EnvelopeFormat,
+		ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(), Batches: []*metadatav1.Batch{{
+			TimeMs: w.seconds * 1000, Records: records, Reason: &metadatav1.Reason{Code: code, Text: "of the reason " + code},
+			Cause: &metadatav1.Cause{Principal: principal, ClientAddress: "10.0.0.7:41234", RequestKind: "SomeRequest"},
+		}}})
 	if err != nil {
 		w.tb.Fatal(err)
 	}
@@ -80,17 +82,21 @@ func (w *world) claim(node int32, epoch int64) int64 {
 }
 
 func (w *world) register(id int32) int64 {
-	return w.add("broker", "broker_registered", &metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{
-		BrokerId: id, IncarnationId: uuid(int(w.seconds)), BrokerEpoch: w.Image().NextOffset(), Fenced: true,
-		Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 9092}},
-	}}})
+	return w.add("broker",
+		"broker_registered", &metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{
+			BrokerId: id, IncarnationId: uuid(int(w.seconds)), BrokerEpoch: w.Image().NextOffset(), Fenced: true,
+			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 9092}},
+		}}})
 }
 
 func (w *world) fence(id int32, fenced bool, first ...record) int64 {
 	b, _ := w.Image().Broker(id)
-	return w.add("controller", map[bool]string{true: "session_expired", false: "broker_unfenced"}[fenced], append(first, &metadatav1.Record{
-		Kind: &metadatav1.Record_BrokerRegistrationChange{BrokerRegistrationChange: &metadatav1.BrokerRegistrationChange{BrokerId: id, BrokerEpoch: b.Epoch, Fenced: &fenced}},
-	})...)
+	return w.add("controller",
+		map[bool]string{true: "session_expired", false: "broker_unfenced"}[fenced], append(first, &metadatav1.Record{
+			Kind: &metadatav1.Record_BrokerRegistrationChange{
+				BrokerRegistrationChange: &metadatav1.BrokerRegistrationChange{BrokerId: id, BrokerEpoch: b.Epoch, Fenced: &fenced},
+			},
+		})...)
 }
 
 // create adds a topic. Its partitions have the replicas [1 2 3], and the leader 1.
@@ -116,7 +122,9 @@ func (w *world) isr(topic string, n int32, ids ...int32) record {
 }
 
 func (w *world) minISR(topic, value string) int64 {
-	return w.add("User:bob", "configs_altered", &metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
-		ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, ResourceName: topic, Key: "min.insync.replicas", Value: &value,
-	}}})
+	return w.add("User:bob",
+		"configs_altered", &metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
+			ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC,
+			ResourceName: topic, Key: "min.insync.replicas", Value: &value,
+		}}})
 }

@@ -42,7 +42,8 @@ type Query struct {
 }
 
 func (q *Query) matches(key, value []byte) bool {
-	return (q.Key == nil || key != nil && bytes.Equal(key, q.Key)) && (bytes.Contains(value, q.Text) || bytes.Contains(key, q.Text))
+	return (q.Key == nil || key != nil && bytes.Equal(key, q.Key)) &&
+		(bytes.Contains(value, q.Text) || bytes.Contains(key, q.Text))
 }
 
 // Page is a part of the records of a topic. The records of one partition are in the order of their offsets, and the

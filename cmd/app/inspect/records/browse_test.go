@@ -24,7 +24,9 @@ func withTopic(t *testing.T, partitions int32, test func(*testing.T, *brokerdtes
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, func(cfg *brokerd.Config) { cfg.TransactionsTopic.Partitions, cfg.TransactionsTopic.Replicas = 1, 1 })
 		c.CreateTopic("t", partitions, 1, map[string]*string{"max.message.bytes": new("20000000")})
-		cluster := inspect.New(inspect.Config{Brokers: []string{"b1:9092"}, Dial: c.Quorum.Net.Host("tool").Dial, Timeout: 10 * time.Second, Version: "test"})
+		cluster := inspect.New(inspect.Config{
+			Brokers: []string{"b1:9092"}, Dial: c.Quorum.Net.Host("tool").Dial, Timeout: 10 * time.Second, Version: "test",
+		})
 		defer cluster.Close()
 		_, err := cluster.WithAdmin(t.Context(), func(ctx context.Context, admin *inspect.Admin) error {
 			topic, err := Open(ctx, admin, "t")
@@ -77,7 +79,9 @@ func TestPagesHaveEachRecordOnceAndInOrder(t *testing.T) {
 			commit := random.IntN(3) > 0
 			for range 1 + random.IntN(20) {
 				at := time.Now().Add(-time.Duration(random.IntN(3)) * time.Second)
-				batch = append(batch, &kgo.Record{Partition: random.Int32N(3), Key: fmt.Append(nil, random.IntN(9)), Value: fmt.Append(nil, commit), Timestamp: at})
+				batch = append(batch, &kgo.Record{
+					Partition: random.Int32N(3), Key: fmt.Append(nil, random.IntN(9)), Value: fmt.Append(nil, commit), Timestamp: at,
+				})
 			}
 			if err := cl.BeginTransaction(); err != nil {
 				t.Fatal(err)
@@ -122,16 +126,20 @@ func TestKeyIsSoughtInItsPartitionFirstAndThenInAll(t *testing.T) {
 			produce(t, own, &kgo.Record{Partition: i % 4, Value: make([]byte, 1000)})
 		}
 		q := Query{Key: java.Key, Limit: 5, Bytes: 1 << 20, Time: time.Minute}
-		if page, err := topic.Browse(t.Context(), q); err != nil || len(page.Records) != 1 || *page.KeyPartition != java.Partition || page.Unread < 30 {
+		page, err := topic.Browse(t.Context(), q)
+		if err != nil || len(page.Records) != 1 || *page.KeyPartition != java.Partition || page.Unread < 30 {
 			t.Errorf("want the record from one partition, got %+v, %v", page, err)
 		}
-		if found, pages := allPages(t, topic, Query{Key: []byte("other"), Limit: 5, Bytes: 1 << 20}); len(found) != 1 || pages != 1 {
+		if found, pages := allPages(t, topic, Query{Key: []byte("other"), Limit: 5, Bytes: 1 << 20}); len(found) != 1 ||
+			pages != 1 {
 			t.Errorf("found %d records on %d pages", len(found), pages)
 		}
-		if found, pages := allPages(t, topic, Query{Key: []byte("other"), Limit: 5, Bytes: 5000}); len(found) != 1 || pages < 4 {
+		if found, pages := allPages(t, topic, Query{Key: []byte("other"), Limit: 5, Bytes: 5000}); len(found) != 1 ||
+			pages < 4 {
 			t.Errorf("with a small budget: found %d records on %d pages", len(found), pages)
 		}
-		if found, _ := allPages(t, topic, Query{Limit: 5, Bytes: 1 << 20}); !slices.IsSortedFunc(found, func(a, b Excerpt) int { return int(b.TimestampMs - a.TimestampMs) }) {
+		if found, _ := allPages(t, topic, Query{Limit: 5, Bytes: 1 << 20}); !slices.IsSortedFunc(found,
+			func(a, b Excerpt) int { return int(b.TimestampMs - a.TimestampMs) }) {
 			t.Error("the partitions are not merged by time")
 		}
 	})
@@ -141,7 +149,8 @@ func TestOversizedBatchesAreSkippedAndNamed(t *testing.T) {
 	withTopic(t, 1, func(t *testing.T, c *brokerdtest.Cluster, topic *Topic) {
 		large := make([]byte, BatchBytesMax+1)
 		for _, codec := range []kgo.CompressionCodec{kgo.Lz4Compression(), kgo.NoCompression()} {
-			cl := c.Client(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(2*BatchBytesMax))
+			cl := c.Client(kgo.DefaultProduceTopic("t"),
+				kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(2*BatchBytesMax))
 			produce(t, cl, &kgo.Record{Value: large})
 			produce(t, cl, kgo.StringRecord("small"))
 		}
@@ -150,7 +159,11 @@ func TestOversizedBatchesAreSkippedAndNamed(t *testing.T) {
 		for _, e := range found {
 			got = append(got, fmt.Sprint(e.Offset, " ", string(e.Value), e.Unreadable))
 		}
-		if want := []string{"0 the record batch has more than 12 MiB when decompressed", "1 small", "2 the record batch has more than 12 MiB", "3 small"}; !slices.Equal(got, want) {
+		want := []string{
+			"0 the record batch has more than 12 MiB when decompressed",
+			"1 small", "2 the record batch has more than 12 MiB", "3 small",
+		}
+		if !slices.Equal(got, want) {
 			t.Errorf("got %q", got)
 		}
 		if _, _, err := topic.Lookup(t.Context(), 0, 2, Cut{}); !errors.Is(err, errBatchTooLarge) {

@@ -50,7 +50,8 @@ func (f fetcher) batches(ctx context.Context, s Span, visit func(recordbatch.Hea
 	for s.From < s.To {
 		resp, err := f.fetch(ctx, s.Partition, s.From)
 		if errors.Is(err, kerr.OffsetOutOfRange) { // retention may have deleted the records meanwhile
-			if starts, listErr := f.topic.offsets(ctx, []int32{s.Partition}, inspect.OffsetStart); listErr == nil && starts[s.Partition] > s.From {
+			starts, listErr := f.topic.offsets(ctx, []int32{s.Partition}, inspect.OffsetStart)
+			if listErr == nil && starts[s.Partition] > s.From {
 				s.From = starts[s.Partition]
 				continue
 			}
@@ -103,7 +104,8 @@ func (f fetcher) fetch(ctx context.Context, partition int32, offset int64) (foun
 			return cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errNoBatch)
 		}
 		found = resp.Topics[0].Partitions[0]
-		if h, err := recordbatch.Parse(found.RecordBatches); err != nil || h.Size() > int64(len(found.RecordBatches)) || h.LastOffset() < offset {
+		if h, err := recordbatch.Parse(found.RecordBatches); err != nil ||
+			h.Size() > int64(len(found.RecordBatches)) || h.LastOffset() < offset {
 			return cmp.Or(kerr.ErrorForCode(found.ErrorCode), errNoBatch)
 		}
 		return nil

@@ -129,7 +129,8 @@ func (at Position) in(extent Span, listed int64) int64 {
 
 // CheckOffset returns an error if a position is an offset outside all extents.
 func (t *Topic) CheckOffset(extents []Span, at Position) error {
-	if at.Kind != AtOffset || len(extents) == 0 || slices.ContainsFunc(extents, func(e Span) bool { return e.From <= at.Value && at.Value <= e.To }) {
+	if at.Kind != AtOffset || len(extents) == 0 ||
+		slices.ContainsFunc(extents, func(e Span) bool { return e.From <= at.Value && at.Value <= e.To }) {
 		return nil
 	}
 	e, others := extents[0], ""
@@ -137,7 +138,8 @@ func (t *Topic) CheckOffset(extents []Span, at Position) error {
 		others = ", and no other partition has that offset"
 	}
 	return as(kerr.OffsetOutOfRange, exit.Failed("use start, end or an offset between them; `skiff topic describe NAME` shows the offsets",
-		"offset %d is out of range: %s starts at offset %d and ends at %d%s", at.Value, t.PartitionName(e.Partition), e.From, e.To, others))
+		"offset %d is out of range: %s starts at offset %d and ends at %d%s",
+		at.Value, t.PartitionName(e.Partition), e.From, e.To, others))
 }
 
 // offsets calls [inspect.Admin.OffsetsAt], and retries while leaders change.

@@ -73,7 +73,8 @@ func (s *scan) run(ctx context.Context, lanes []*lane, share float64) error {
 			if err := s.step(ctx, l); errors.Is(err, kerr.TopicAuthorizationFailed) {
 				return Failure("read topic "+s.topic.Name, kerr.TopicAuthorizationFailed)
 			} else if err != nil {
-				l.stopped, s.page.Failed[l.Partition] = true, strings.TrimPrefix(err.Error(), s.topic.PartitionName(l.Partition)+": ")
+				l.stopped, s.page.Failed[l.Partition] = true, strings.TrimPrefix(err.Error(),
+					s.topic.PartitionName(l.Partition)+": ")
 			}
 			if ctx.Err() != nil || s.spent(share) {
 				return nil
@@ -178,7 +179,8 @@ func (w *window) visit(h recordbatch.Header, batch []byte) bool {
 	size, rest := int64(0), covered
 	err := iterate(batch, func(r recordbatch.Record) bool {
 		size += int64(len(r.Key) + len(r.Value) + recordFramingBytes*(1+len(r.Headers)))
-		if r.Offset >= covered.From && r.Offset < covered.To && s.matches(r.Key, r.Value) && (s.backwards() || len(w.found) <= s.Limit) {
+		if r.Offset >= covered.From && r.Offset < covered.To &&
+			s.matches(r.Key, r.Value) && (s.backwards() || len(w.found) <= s.Limit) {
 			w.add(candidate{Excerpt: s.Cut.excerpt(s.topic.Name, w.Partition, r), covers: Span{w.Partition, r.Offset, r.Offset + 1}})
 		}
 		rest.From = max(rest.From, r.Offset+1)

@@ -99,7 +99,8 @@ func (t *Topic) Select(named []int32) ([]int32, error) {
 	return selected, nil
 }
 
-// Config returns the value of a topic config, or "" if it cannot be read. Producers and consumers do not need that right.
+// Config returns the value of a topic config, or "" if it cannot be read.
+// Producers and consumers do not need that right.
 func (t *Topic) Config(ctx context.Context, key string) string {
 	described, err := t.Admin.DescribeTopicConfigs(ctx, t.Name)
 	if err != nil || len(described) != 1 {
@@ -116,7 +117,8 @@ func (t *Topic) retry(ctx context.Context, attempt func() error) error {
 	var last error
 	for {
 		err := attempt()
-		if refused, ok := errors.AsType[*kerr.Error](err); err == nil || ok && !refused.Retriable || errors.Is(err, errBatchTooLarge) {
+		refused, ok := errors.AsType[*kerr.Error](err)
+		if err == nil || ok && !refused.Retriable || errors.Is(err, errBatchTooLarge) {
 			return err
 		}
 		if last == nil || ctx.Err() == nil {

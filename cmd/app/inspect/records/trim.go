@@ -42,10 +42,12 @@ func (t *Topic) PlanTrim(ctx context.Context, named []int32, at Position) ([]Spa
 	return slices.DeleteFunc(spans, func(s Span) bool { return s.From == s.To }), nil
 }
 
-// checkDeletable lets a dry run fail as DeleteRecords would. A user who may not read the configs gets only the broker's error.
+// checkDeletable lets a dry run fail as DeleteRecords would.
+// A user who may not read the configs gets only the broker's error.
 func (t *Topic) checkDeletable(ctx context.Context) error {
 	if t.Name == fsm.OffsetsTopic || t.Name == fsm.TransactionsTopic {
-		return exit.Failed("the brokers compact it; `skiff group delete` removes the offsets of a group", "topic %s is internal, and cannot be trimmed", t.Name)
+		return exit.Failed("the brokers compact it; `skiff group delete` removes the offsets of a group",
+			"topic %s is internal, and cannot be trimmed", t.Name)
 	}
 	if policy := t.Config(ctx, "cleanup.policy"); policy != "" && !strings.Contains(policy, "delete") {
 		return exit.Failed("delete a key with `skiff topic produce NAME --key KEY --tombstones`, or set cleanup.policy=compact,delete",
@@ -74,7 +76,8 @@ func (t *Topic) Unread(ctx context.Context, spans []Span) (warnings []string) {
 	return warnings
 }
 
-// unread counts the offsets of the spans that a group has not committed. It returns 0 if the group does not read the topic.
+// unread counts the offsets of the spans that a group has not committed.
+// It returns 0 if the group does not read the topic.
 func (t *Topic) unread(committed kadm.OffsetResponses, spans []Span) (n int64) {
 	if len(committed[t.Name]) == 0 {
 		return 0

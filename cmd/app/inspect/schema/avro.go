@@ -78,7 +78,8 @@ func resolveAvro(n *avro.SchemaNode, namespace string, named map[string]*avroTyp
 		}
 	} else if n.Type == "record" || n.Type == "error" {
 		for i, f := range n.Fields {
-			t.labels, t.children = append(t.labels, AppendString(nil, []byte(f.Name))), append(t.children, resolveAvro(&n.Fields[i].Type, namespace, named))
+			t.labels, t.children = append(t.labels, AppendString(nil, []byte(f.Name))), append(t.children,
+				resolveAvro(&n.Fields[i].Type, namespace, named))
 		}
 	}
 	return t
@@ -242,7 +243,8 @@ func (d *avroDecoder) bytes(t *avroType, b []byte) {
 	d.out = append(base64.StdEncoding.AppendEncode(append(d.out, '"'), b), '"')
 }
 
-// AppendString appends text as a JSON string. It replaces invalid UTF-8, and unlike package json does not escape markup.
+// AppendString appends text as a JSON string.
+// It replaces invalid UTF-8, and unlike package json does not escape markup.
 func AppendString(out, text []byte) []byte {
 	if !utf8.Valid(text) {
 		text = bytes.ToValidUTF8(text, []byte("\uFFFD"))

@@ -100,7 +100,8 @@ func decodeProtobuf(files linker.Files, payload []byte) (name string, text []byt
 		return name, nil, fmt.Errorf("%w: the limit for Protobuf is %d KiB", errTooLarge, protobufBytesMax>>10)
 	}
 	message, types := dynamicpb.NewMessage(descriptor), &limitedTypes{linker.ResolverFromFile(files[0]), anyBytesMax / (len(payload) + 1)}
-	if err := (proto.UnmarshalOptions{AllowPartial: true, Resolver: types, RecursionLimit: depthMax}).Unmarshal(payload, message); err != nil {
+	if err := (proto.UnmarshalOptions{AllowPartial: true, Resolver: types, RecursionLimit: depthMax}).Unmarshal(payload,
+		message); err != nil {
 		return name, nil, err
 	}
 	text, err = protojson.MarshalOptions{AllowPartial: true, UseProtoNames: true, Resolver: types}.Marshal(message)

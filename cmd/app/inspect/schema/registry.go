@@ -83,7 +83,8 @@ type compiled struct {
 // NewRegistry returns a client for a URL, which may have a user and a password. It does not connect.
 func NewRegistry(address string) (*Registry, error) {
 	u, err := url.Parse(address) // its error would show the password
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery+u.Fragment != "" || strings.Contains(u.Path, "@") {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
+		u.RawQuery+u.Fragment != "" || strings.Contains(u.Path, "@") {
 		return nil, exit.Usage("write it as http://HOST:PORT or https://USER:PASSWORD@HOST, and percent-encode special characters in the password",
 			"the address of the schema registry is not a valid URL")
 	}
@@ -212,7 +213,8 @@ func (l *loader) load(ctx context.Context, name, path string) error {
 		return fmt.Errorf("%w: %s/%s has not returned a schema", ErrUnavailable, l.address, path)
 	}
 	for _, ref := range s.References {
-		if err := l.load(ctx, ref.Name, fmt.Sprintf("subjects/%s/versions/%d?deleted=true", url.PathEscape(ref.Subject), ref.Version)); err != nil {
+		if err := l.load(ctx, ref.Name,
+			fmt.Sprintf("subjects/%s/versions/%d?deleted=true", url.PathEscape(ref.Subject), ref.Version)); err != nil {
 			return err
 		}
 	}
@@ -237,9 +239,11 @@ func (l *loader) get(ctx context.Context, path string) ([]byte, error) {
 	switch resp.StatusCode {
 	case http.StatusOK:
 	case http.StatusNotFound, http.StatusForbidden: // both concern only this schema
-		return nil, fmt.Errorf("the registry responds to %s with %d %s", path, resp.StatusCode, http.StatusText(resp.StatusCode))
+		return nil, fmt.Errorf("the registry responds to %s with %d %s",
+			path, resp.StatusCode, http.StatusText(resp.StatusCode))
 	default:
-		return nil, fmt.Errorf("%w: %s responds with %d %s", ErrUnavailable, l.address, resp.StatusCode, http.StatusText(resp.StatusCode))
+		return nil, fmt.Errorf("%w: %s responds with %d %s",
+			ErrUnavailable, l.address, resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(schemaBytesMax-l.bytes+1)))
 	if err != nil {

@@ -55,7 +55,8 @@ func testSchemas() map[string]map[string]any {
 	id := func(id int) string { return fmt.Sprint("/schemas/ids/", id) }
 	doubling := `{"type":"record","name":"R0","fields":[]}`
 	for i := 1; i < 60; i++ {
-		doubling = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a","type":%s},{"name":"b","type":"R%d"}]}`, i, doubling, i-1)
+		doubling = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a","type":%s},{"name":"b","type":"R%d"}]}`,
+			i, doubling, i-1)
 	}
 	return map[string]map[string]any{
 		id(idAvro):      {"schema": orderAvro, "references": refer("geo.Address", "address")},
@@ -67,12 +68,18 @@ func testSchemas() map[string]map[string]any {
 		id(idCycle):     {"schema": `import "a.proto";`, "schemaType": "PROTOBUF", "references": refer("a.proto", "cycle")},
 		id(idReadsFile): {"schema": `import "/etc/passwd";`, "schemaType": "PROTOBUF"},
 		id(idLarge):     {"schema": strings.Repeat(" ", schemaBytesMax) + `"int"`},
-		id(idLongName):  {"schema": `syntax = "proto3"; message M { int32 ` + strings.Repeat("a", 1000) + ` = 1; }`, "schemaType": "PROTOBUF"},
-		id(idEndless):   {"schema": `option (a) = ` + strings.Repeat("{a", 100_000), "schemaType": "PROTOBUF"},
+		id(idLongName): {
+			"schema": `syntax = "proto3"; message M { int32 ` + strings.Repeat("a", 1000) + ` = 1; }`, "schemaType": "PROTOBUF",
+		},
+		id(idEndless): {"schema": `option (a) = ` + strings.Repeat("{a", 100_000), "schemaType": "PROTOBUF"},
 
-		"/subjects/address/versions/1":             {"schema": addressAvro},
-		"/subjects/geo%2Faddress.proto/versions/1": {"schema": `syntax = "proto3"; package geo; message Address { string city = 1; }`, "schemaType": "PROTOBUF"},
-		"/subjects/cycle/versions/1":               {"schema": `import "a.proto";`, "schemaType": "PROTOBUF", "references": refer("a.proto", "cycle")},
+		"/subjects/address/versions/1": {"schema": addressAvro},
+		"/subjects/geo%2Faddress.proto/versions/1": {
+			"schema": `syntax = "proto3"; package geo; message Address { string city = 1; }`, "schemaType": "PROTOBUF",
+		},
+		"/subjects/cycle/versions/1": {
+			"schema": `import "a.proto";`, "schemaType": "PROTOBUF", "references": refer("a.proto", "cycle"),
+		},
 	}
 }
 
@@ -108,8 +115,10 @@ func avroOrder(t testing.TB) string {
 		t.Fatal(err)
 	}
 	payload, err := order.Encode(map[string]any{
-		"id": -7, "paid": true, "weight": float32(0.1), "rate": 2.5, "state": "SENT", "before": "NEW", "to": map[string]any{"city": "Köln <\"\n"},
-		"from": map[string]any{"city": "Oslo"}, "parent": nil, "items": []string{"a", "b"}, "tags": map[string]int{"x": 1}, "raw": []byte{0xff}, "hash": []byte("hi"),
+		"id": -7, "paid": true, "weight": float32(0.1), "rate": 2.5,
+		"state": "SENT", "before": "NEW", "to": map[string]any{"city": "Köln <\"\n"},
+		"from": map[string]any{"city": "Oslo"}, "parent": nil, "items": []string{"a", "b"},
+		"tags": map[string]int{"x": 1}, "raw": []byte{0xff}, "hash": []byte("hi"),
 		"total": big.NewRat(-1234, 100), "at": time.UnixMilli(1500), "day": time.Unix(24*60*60, 0).UTC(),
 	})
 	if err != nil {
@@ -118,7 +127,8 @@ func avroOrder(t testing.TB) string {
 	return string(payload)
 }
 
-const protobufOrder = "\x00" + "\x08\x07" + "\x12\x06\x0a\x04Oslo" + "\x1a\x02\x08\x01" + "\x2a\x14\x0a\x0dx/geo.Address\x12\x03\x0a\x01a"
+const protobufOrder = "\x00" + "\x08\x07" + "\x12\x06\x0a\x04Oslo" +
+	"\x1a\x02\x08\x01" + "\x2a\x14\x0a\x0dx/geo.Address\x12\x03\x0a\x01a"
 
 func TestPayloadsDecodeWithReferencesAndMessageIndexes(t *testing.T) {
 	t.Parallel()
@@ -178,7 +188,8 @@ func TestHostilePayloadsAndSchemasGetAnError(t *testing.T) {
 		{framed(idEndless, "\x00"), "brackets"},
 		{framed(999, "\x00"), "404 Not Found"},
 	} {
-		if d, err := r.Decode(t.Context(), c.data, 64<<10); err == nil || errors.Is(err, ErrUnavailable) || d.JSON != nil || !strings.Contains(d.Error, c.want) {
+		d, err := r.Decode(t.Context(), c.data, 64<<10)
+		if err == nil || errors.Is(err, ErrUnavailable) || d.JSON != nil || !strings.Contains(d.Error, c.want) {
 			t.Errorf("%.20q: got %.300v, want the error %q", c.data, d, c.want)
 		}
 	}
@@ -192,14 +203,17 @@ func TestNoErrorShowsThePassword(t *testing.T) {
 		t.Fatal(err)
 	}
 	for id, r := range []*Registry{r, r, closed} {
-		if d, err := r.Decode(t.Context(), framed(uint32(id+1), ""), 100); !errors.Is(err, ErrUnavailable) || strings.Contains(d.Error+err.Error(), "hunter2") {
+		d, err := r.Decode(t.Context(), framed(uint32(id+1), ""), 100)
+		if !errors.Is(err, ErrUnavailable) || strings.Contains(d.Error+err.Error(), "hunter2") {
 			t.Errorf("got %v", err)
 		}
 	}
 	if n := requests.Load(); n != 1 {
 		t.Errorf("a registry that is unavailable got %d requests", n)
 	}
-	for _, address := range []string{"user:hunter2@host", "http://user:hunter2%@host", "http://user:1/hunter2@host", "http://user:1#hunter2@host"} {
+	for _, address := range []string{
+		"user:hunter2@host", "http://user:hunter2%@host", "http://user:1/hunter2@host", "http://user:1#hunter2@host",
+	} {
 		if _, err := NewRegistry(address); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: got %v", address, err)
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/bufbuild/protocompile/reporter"
 )
 
-// This file checks a schema before a library compiles it. The libraries cannot be interrupted, and take gigabytes or hours
-// for some small schemas.
+// This file checks a schema before a library compiles it. The libraries cannot be interrupted, and take gigabytes or
+// hours for some small schemas.
 
 const (
 	// scopeBytesMax limits a namespace, because the full name of each type and field has a copy of it.

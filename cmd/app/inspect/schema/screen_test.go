@@ -27,7 +27,8 @@ func TestCostlySchemasDoNotReachTheLibraries(t *testing.T) {
 		}
 	}
 	for _, text := range []string{
-		"package " + long + ";", "enum " + long + "{A=0;}", "service " + long + "{}", "message a{optional group N" + long + "=1{}}",
+		"package " + long + ";", "enum " + long + "{A=0;}",
+		"service " + long + "{}", "message a{optional group N" + long + "=1{}}",
 		strings.Repeat("message "+long[:100]+"{", 6) + "}}}}}}",
 	} {
 		if _, err := compileProtobuf(t.Context(), []source{{name: "a.proto", Text: text}}); !errors.Is(err, errLongScope) {

@@ -39,7 +39,8 @@ func (t OpenTransaction) hangs() bool {
 }
 
 func compareOpen(a, b OpenTransaction) int {
-	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.StartOffset, b.StartOffset))
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic),
+		cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.StartOffset, b.StartOffset))
 }
 
 // Hanging searches the given topics, or all of them. It fails if it cannot ask every coordinator, and warns
@@ -92,7 +93,8 @@ func OpenIn(ctx context.Context, a *inspect.Admin, partitions kadm.TopicsSet) (o
 					if producer.CurrentTxnStartOffset >= 0 {
 						open = append(open, OpenTransaction{
 							Topic: t.Topic, Partition: p.Partition, StartOffset: producer.CurrentTxnStartOffset,
-							ProducerID: producer.ProducerID, ProducerEpoch: int16(producer.ProducerEpoch), LastWriteMs: producer.LastTimestamp,
+							ProducerID: producer.ProducerID, ProducerEpoch: int16(producer.ProducerEpoch),
+							LastWriteMs: producer.LastTimestamp,
 						})
 					}
 				}
@@ -171,7 +173,8 @@ func Resolve(ctx context.Context, c *inspect.Cluster, how Resolution) (r inspect
 			return err
 		case !r.Value.hangs():
 			return exit.Failed("wait for its timeout, or start a producer with that id; the coordinator then ends it in all partitions",
-				"the transaction does not hang: the coordinator has it in state %s, with the transactional id %q", r.Value.Owner.State, r.Value.Owner.TransactionalID)
+				"the transaction does not hang: the coordinator has it in state %s, with the transactional id %q",
+				r.Value.Owner.State, r.Value.Owner.TransactionalID)
 		case len(hanging) == 0:
 			return notOpen
 		case how.DryRun:

@@ -45,7 +45,8 @@ type Survey struct {
 func ReadSurvey(ctx context.Context, c *inspect.Cluster, img *fsm.Image) (r inspect.Result[Survey], err error) {
 	s := Survey{Open: []Transaction{}, Others: []ListedTransaction{}}
 	r.Warnings, err = c.WithAdminAt(ctx, img, func(ctx context.Context, a *inspect.Admin) error {
-		lists, err := inspect.ListOnEachBroker(ctx, a, kmsg.NewPtrListTransactionsRequest, func(resp *kmsg.ListTransactionsResponse) int16 { return resp.ErrorCode })
+		lists, err := inspect.ListOnEachBroker(ctx, a, kmsg.NewPtrListTransactionsRequest,
+			func(resp *kmsg.ListTransactionsResponse) int16 { return resp.ErrorCode })
 		a.Warnings = append(a.Warnings, a.LeaderlessWarning(ctx, img, fsm.TransactionsTopic)...)
 		for broker, resp := range lists {
 			var open []ListedTransaction
@@ -81,7 +82,8 @@ func (s *Survey) describe(ctx context.Context, a *inspect.Admin, listed []Listed
 	}
 	described, err := describeAt(ctx, a, listed[0].Coordinator, ids)
 	if err != nil {
-		a.Warnings = append(a.Warnings, fmt.Sprintf("cannot describe the open transactions on broker %d: %v", listed[0].Coordinator, err))
+		a.Warnings = append(a.Warnings,
+			fmt.Sprintf("cannot describe the open transactions on broker %d: %v", listed[0].Coordinator, err))
 		s.Others = append(s.Others, listed...)
 	}
 	for _, t := range described {
@@ -114,7 +116,8 @@ func BlockedPartitions(ctx context.Context, c *inspect.Cluster, img *fsm.Image) 
 			return err
 		}
 		leaders, unread := inspect.LeadersByPartition(inspect.LeadersIn(all)), 0
-		ends := a.OffsetsAt(ctx, leaders, inspect.OffsetEnd) // first, so that a write in between does not look like a transaction
+		// first, so that a write in between does not look like a transaction
+		ends := a.OffsetsAt(ctx, leaders, inspect.OffsetEnd)
 		for id, stable := range a.OffsetsAt(ctx, leaders, inspect.OffsetStable) {
 			if end := ends[id]; end.Err != nil || stable.Err != nil {
 				unread++
@@ -123,7 +126,8 @@ func BlockedPartitions(ctx context.Context, c *inspect.Cluster, img *fsm.Image) 
 			}
 		}
 		if unread > 0 {
-			a.Warnings = append(a.Warnings, fmt.Sprintf("%d of %d partitions were not checked, because no leader has responded", unread, len(leaders)))
+			a.Warnings = append(a.Warnings,
+				fmt.Sprintf("%d of %d partitions were not checked, because no leader has responded", unread, len(leaders)))
 		}
 		return nil
 	})

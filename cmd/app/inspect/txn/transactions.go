@@ -65,7 +65,8 @@ func List(ctx context.Context, c *inspect.Cluster, states []string) (r inspect.R
 				return err
 			}
 			if len(resp.UnknownStateFilters) > 0 {
-				return exit.Usage("`skiff txn list --help` lists the states", "%q is not a state of a transaction", resp.UnknownStateFilters[0])
+				return exit.Usage("`skiff txn list --help` lists the states", "%q is not a state of a transaction",
+					resp.UnknownStateFilters[0])
 			}
 			for _, t := range resp.TransactionStates {
 				r.Value = append(r.Value, ListedTransaction{t.TransactionalID, t.TransactionState, t.ProducerID, shard.Meta.NodeID})
@@ -103,7 +104,8 @@ func Describe(ctx context.Context, c *inspect.Cluster, img *fsm.Image, ids []str
 
 // describeTransaction fills in the id that t names.
 func describeTransaction(ctx context.Context, a *inspect.Admin, t *Transaction) error {
-	shard := a.Kafka.RequestSharded(ctx, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{t.TransactionalID}})[0]
+	shard := a.Kafka.RequestSharded(ctx,
+		&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{t.TransactionalID}})[0]
 	if shard.Err != nil {
 		return shard.Err
 	}
@@ -118,7 +120,8 @@ func describeTransaction(ctx context.Context, a *inspect.Admin, t *Transaction) 
 func transactionOf(s kmsg.DescribeTransactionsResponseTransactionState, coordinator int32) Transaction {
 	t := Transaction{
 		ListedTransaction: ListedTransaction{s.TransactionalID, s.State, s.ProducerID, coordinator},
-		ProducerEpoch:     s.ProducerEpoch, TimeoutMs: s.TimeoutMillis, Partitions: []string{}, Err: kerr.ErrorForCode(s.ErrorCode),
+		ProducerEpoch:     s.ProducerEpoch, TimeoutMs: s.TimeoutMillis,
+		Partitions: []string{}, Err: kerr.ErrorForCode(s.ErrorCode),
 	}
 	if s.StartTimestamp >= 0 {
 		t.StartMs = &s.StartTimestamp
@@ -153,7 +156,8 @@ func transactionsOf(ctx context.Context, a *inspect.Admin, producers []int64) (m
 				"the search for hanging transactions needs Describe on all transactional ids")
 		}
 		if err != nil {
-			return nil, exit.Failed("repeat the command when `skiff explain "+fsm.TransactionsTopic+"` shows a leader for each partition",
+			return nil, exit.Failed("repeat the command when `skiff explain "+
+				fsm.TransactionsTopic+"` shows a leader for each partition",
 				"cannot ask the transaction coordinator on broker %d: %w", broker, err)
 		}
 		for _, t := range list {
@@ -181,7 +185,8 @@ func coordinatorProbes(ctx context.Context, a *inspect.Admin) (map[int32][]strin
 		leader := partitions[n].Leader
 		if leader < 0 {
 			name := fmt.Sprintf("%s-%d", fsm.TransactionsTopic, n)
-			return nil, exit.Failed("run `skiff explain "+name+"`", "cannot ask the transaction coordinator of %s, because it has no leader", name)
+			return nil, exit.Failed("run `skiff explain "+name+"`",
+				"cannot ask the transaction coordinator of %s, because it has no leader", name)
 		}
 		if !probed[n] {
 			probed[n], probes[leader] = true, append(probes[leader], id)

@@ -40,15 +40,18 @@ func (lookup LookupFunc) checkAdvertised(ctx context.Context, bound, advertised 
 	local, err := lookup.isLoopback(ctx, advertised.Address())
 	switch {
 	case err != nil:
-		return warn(fmt.Sprintf("does not resolve on this machine (%v); set advertised.listeners to a name that clients can resolve", err))
+		return warn(fmt.Sprintf(
+			"does not resolve on this machine (%v); set advertised.listeners to a name that clients can resolve", err))
 	case !local && IsLoopback(bound.Address()):
-		return warn(fmt.Sprintf("is unreachable, because the process listens only on %s; set listeners=%s://:%d", bound.Address(), bound.Name, bound.Port))
+		return warn(fmt.Sprintf("is unreachable, because the process listens only on %s; set listeners=%s://:%d",
+			bound.Address(), bound.Name, bound.Port))
 	case !IsLoopback(advertised.Address()):
 		// Debian maps the machine's own name to 127.0.1.1, so only a literal loopback address counts below.
 		return nil
 	}
 	for _, peer := range peers {
-		if local, err := lookup.isLoopback(ctx, peer); err != nil || !local { // a name may resolve only where the node will run
+		local, err := lookup.isLoopback(ctx, peer)
+		if err != nil || !local { // a name may resolve only where the node will run
 			return warn(fmt.Sprintf("works only on this machine, but the quorum is at %s; set listeners and advertised.listeners to an address that other machines can reach", peer))
 		}
 	}

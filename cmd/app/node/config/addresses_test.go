@@ -24,7 +24,8 @@ func TestUnusableAdvertisedAddressesAreReported(t *testing.T) {
 		{"", "localhost", "c1", "works only on this machine"},
 		{"0.0.0.0", "localhost", "unresolved", "works only on this machine"},
 	} {
-		in := quorumFlags(flagged("listeners", "A://"+c.bound+":1"), flagged("advertised.listeners", "A://"+c.advertised+":1"),
+		in := quorumFlags(flagged("listeners", "A://"+c.bound+":1"),
+			flagged("advertised.listeners", "A://"+c.advertised+":1"),
 			flagged("controller.quorum.bootstrap.servers", c.quorum+":2"))
 		b, brokerErr := LoadBroker(in)
 		q, quorumErr := LoadQuorum(in)

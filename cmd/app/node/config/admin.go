@@ -27,7 +27,8 @@ type AdminAccess struct {
 func (v *Values) readAdminAccess(c *Node) error {
 	token := v.text("admin.token")
 	if v.given("admin.token") && len(token) < adminTokenMin {
-		return v.problem("admin.token", "create one with `openssl rand -hex 16`", "want at least %d characters", adminTokenMin)
+		return v.problem("admin.token", "create one with `openssl rand -hex 16`", "want at least %d characters",
+			adminTokenMin)
 	}
 	c.AdminAccess.Token = fsm.Secret(token)
 	if v.flag("admin.tls") {
@@ -43,7 +44,8 @@ func (v *Values) readAdminAccess(c *Node) error {
 		switch {
 		case IsLoopback(address) || token != "" || v.flag("admin.allow.anonymous"):
 		case c.ControllerTLS != nil && !c.ControllerTLS.Optional:
-			return v.problem("admin.listeners", "set admin.tls=true or admin.token.file; or admin.allow.anonymous=true if a firewall protects the port",
+			return v.problem("admin.listeners",
+				"set admin.tls=true or admin.token.file; or admin.allow.anonymous=true if a firewall protects the port",
 				"this node requires TLS, but %s would serve /status and /metrics without authentication", address)
 		default:
 			c.Warnings = append(c.Warnings, fmt.Sprintf("admin.listeners includes %s: /status and /metrics need no authentication; set admin.tls or admin.token.file", address))

@@ -16,7 +16,8 @@ func TestSecuredNodeRejectsAnOpenAdminPort(t *testing.T) {
 		"controller.tls=accept":        "<nil>",
 	} {
 		key, value, _ := strings.Cut(setting, "=")
-		_, err := LoadQuorum(quorumFlags(flagged("admin.listeners", ":9644"), flagged("controller.tls", "required"), flagged("super.users", "User:CN=admin"),
+		_, err := LoadQuorum(quorumFlags(flagged("admin.listeners", ":9644"),
+			flagged("controller.tls", "required"), flagged("super.users", "User:CN=admin"),
 			flagged("ssl.keystore.location", "key.pem"), flagged("tls.ca.file", "ca.crt"), flagged(key, value)))
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", setting, err, want)
@@ -25,7 +26,8 @@ func TestSecuredNodeRejectsAnOpenAdminPort(t *testing.T) {
 }
 
 func TestAdminPortTakesItsOwnCertificateWithoutAWarning(t *testing.T) {
-	q, err := LoadQuorum(quorumFlags(flagged("admin.tls", "true"), flagged("listener.name.admin_http.ssl.keystore.location", "admin.pem")))
+	q, err := LoadQuorum(quorumFlags(flagged("admin.tls", "true"),
+		flagged("listener.name.admin_http.ssl.keystore.location", "admin.pem")))
 	if err != nil {
 		t.Fatal(err)
 	}

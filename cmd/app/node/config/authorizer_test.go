@@ -18,7 +18,9 @@ func TestAuthorizerSettings(t *testing.T) {
 	}{
 		class + admin: {access.Settings{Enabled: true, SuperUsers: admins}, ""},
 		class + admin + "allow.everyone.if.no.acl.found=true": {access.Settings{Enabled: true, SuperUsers: admins, AllowIfNoACL: true}, ""},
-		class + admin + "authorizer.enforce=false":            {access.Settings{Enabled: true, SuperUsers: admins, AuditOnly: true}, "logged and then served"},
+		class + admin + "authorizer.enforce=false": {
+			access.Settings{Enabled: true, SuperUsers: admins, AuditOnly: true}, "logged and then served",
+		},
 		class:                                  {access.Settings{Enabled: true}, "super.users is empty"},
 		"allow.everyone.if.no.acl.found=false": {access.Settings{}, "ACLs are not checked"},
 	} {

@@ -133,14 +133,15 @@ func readBroker(v *Values) (*Broker, error) {
 	}
 	node.Warnings = append(node.Warnings, unservedProtocols(v)...)
 	b := &Broker{
-		Node:                      node,
-		Rack:                      v.text("broker.rack"),
-		HasRack:                   v.text("broker.rack") != "",
-		AutoCreateTopics:          v.flag("auto.create.topics.enable"),
-		HeartbeatInterval:         readHeartbeat(v),
-		RegistrationTimeout:       v.millis("initial.broker.registration.timeout.ms"),
-		ControlledShutdown:        v.flag("controlled.shutdown.enable"),
-		ControlledShutdownTimeout: max(v.millis("controlled.shutdown.timeout.ms"), time.Nanosecond), // 0 would select the default
+		Node:                node,
+		Rack:                v.text("broker.rack"),
+		HasRack:             v.text("broker.rack") != "",
+		AutoCreateTopics:    v.flag("auto.create.topics.enable"),
+		HeartbeatInterval:   readHeartbeat(v),
+		RegistrationTimeout: v.millis("initial.broker.registration.timeout.ms"),
+		ControlledShutdown:  v.flag("controlled.shutdown.enable"),
+		// 0 would select the default
+		ControlledShutdownTimeout: max(v.millis("controlled.shutdown.timeout.ms"), time.Nanosecond),
 		ReplicaLagMax:             v.millis("replica.lag.time.max.ms"),
 		ReplicaFetchWait:          v.millis("replica.fetch.wait.max.ms"),
 		RetentionCheck:            v.millis("log.retention.check.interval.ms"),
@@ -161,7 +162,8 @@ func readBroker(v *Values) (*Broker, error) {
 		Groups:                    readGroups(v),
 	}
 	if len(b.BootstrapServers) == 0 {
-		return nil, exit.Usage("set it to host:port of the quorum nodes (or --controllers)", "configuration: controller.quorum.bootstrap.servers is missing")
+		return nil, exit.Usage("set it to host:port of the quorum nodes (or --controllers)",
+			"configuration: controller.quorum.bootstrap.servers is missing")
 	}
 	if err := b.readDirectories(v); err != nil {
 		return nil, err
@@ -190,7 +192,8 @@ func (b *Broker) readSelector(v *Values) error {
 	switch class := v.text(key); {
 	case class == "":
 	case class != rackAwareSelector:
-		return v.problem(key, "write "+key+"="+rackAwareSelector, "Skiff cannot load Java classes, and implements only the RackAwareReplicaSelector")
+		return v.problem(key, "write "+key+"="+rackAwareSelector,
+			"Skiff cannot load Java classes, and implements only the RackAwareReplicaSelector")
 	case !b.HasRack:
 		b.Warnings = append(b.Warnings, key+" has no effect, because broker.rack is empty")
 	default:
@@ -203,9 +206,11 @@ func (b *Broker) readSelector(v *Values) error {
 func (b *Broker) checkTimeouts(v *Values) error {
 	switch {
 	case b.ReplicaFetchWait > b.ReplicaLagMax && v.given("replica.fetch.wait.max.ms"):
-		return v.problem("replica.fetch.wait.max.ms", "lower it, or raise replica.lag.time.max.ms", "must be at most replica.lag.time.max.ms (%d)", b.ReplicaLagMax.Milliseconds())
+		return v.problem("replica.fetch.wait.max.ms", "lower it, or raise replica.lag.time.max.ms",
+			"must be at most replica.lag.time.max.ms (%d)", b.ReplicaLagMax.Milliseconds())
 	case b.Groups.SessionMin > b.Groups.SessionMax:
-		return v.problem("group.min.session.timeout.ms", "lower it, or raise group.max.session.timeout.ms", "no consumer could join, because group.max.session.timeout.ms is %d", b.Groups.SessionMax.Milliseconds())
+		return v.problem("group.min.session.timeout.ms", "lower it, or raise group.max.session.timeout.ms",
+			"no consumer could join, because group.max.session.timeout.ms is %d", b.Groups.SessionMax.Milliseconds())
 	}
 	return nil
 }
@@ -297,7 +302,8 @@ func readCordoned(v *Values, dirs []string) ([]string, error) {
 	for _, dir := range named {
 		path, err := filepath.Abs(dir)
 		if err != nil || !slices.Contains(dirs, path) {
-			return nil, v.problem("cordoned.log.dirs", "list entries of log.dirs, or use a single * for all", "%s is not in log.dirs", dir)
+			return nil, v.problem("cordoned.log.dirs", "list entries of log.dirs, or use a single * for all",
+				"%s is not in log.dirs", dir)
 		}
 		if slices.Contains(list, path) {
 			return nil, v.problem("cordoned.log.dirs", "list each directory once", "%s is listed twice", path)
@@ -315,7 +321,8 @@ func (b *Broker) readListeners(v *Values) (err error) {
 	controllers := v.list("controller.listener.names")
 	b.Listeners = slices.DeleteFunc(b.Listeners, func(l Listener) bool { return slices.Contains(controllers, l.Name) })
 	if len(b.Listeners) == 0 {
-		return v.problem("listeners", "add a listener for clients", "all listeners are reserved for the quorum by controller.listener.names")
+		return v.problem("listeners", "add a listener for clients",
+			"all listeners are reserved for the quorum by controller.listener.names")
 	}
 	if b.Advertised, err = v.advertised(b.Listeners); err != nil {
 		return err

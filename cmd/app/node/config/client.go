@@ -34,7 +34,8 @@ func (c *Client) ProtocolID() int32 { return ProtocolIDs[c.Protocol] }
 func LoadClient(path string) (*Client, error) {
 	c, err := readClient(path)
 	if err != nil {
-		return nil, &exit.Error{Code: exit.CodeUsage, Cause: fmt.Sprintf("--command-config %s: %v", path, err), Fix: "correct the file; docs/operate/security.md has examples", Err: err}
+		return nil, &exit.Error{Code: exit.CodeUsage, Cause: fmt.Sprintf("--command-config %s: %v",
+			path, err), Fix: "correct the file; docs/operate/security.md has examples", Err: err}
 	}
 	return c, nil
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// Describe returns the entries of DescribeConfigs for the keys that only a restart of this process can change. effective
-// has the values that the process derives, and uses instead of the configured ones.
+// Describe returns the entries of DescribeConfigs for the keys that only a restart of this process can change.
+// effective has the values that the process derives, and uses instead of the configured ones.
 func (v *Values) Describe(effective map[string]string) (entries []kmsg.DescribeConfigsResponseResourceConfig) {
 	for _, value := range v.All() {
 		k := value.Key
@@ -19,8 +19,10 @@ func (v *Values) Describe(effective map[string]string) (entries []kmsg.DescribeC
 			continue
 		}
 		c := kmsg.DescribeConfigsResponseResourceConfig{
-			ReadOnly: true, IsDefault: !v.given(k.Name), Source: kmsg.ConfigSourceStaticBrokerConfig, IsSensitive: value.sensitive(),
-			ConfigType: kmsg.ConfigType(cmp.Or(k.kind.typ, topicconfig.TypeString)), Documentation: &k.Doc, ConfigSynonyms: v.synonyms(value),
+			ReadOnly: true, IsDefault: !v.given(k.Name),
+			Source: kmsg.ConfigSourceStaticBrokerConfig, IsSensitive: value.sensitive(),
+			ConfigType:    kmsg.ConfigType(cmp.Or(k.kind.typ, topicconfig.TypeString)),
+			Documentation: &k.Doc, ConfigSynonyms: v.synonyms(value),
 		}
 		if c.IsDefault {
 			c.Source = kmsg.ConfigSourceDefaultConfig
@@ -49,7 +51,8 @@ func (v Value) sensitive() bool {
 func (v *Values) synonyms(value Value) (list []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym) {
 	k := value.Key
 	if v.given(k.Name) {
-		list = append(list, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: k.Name, Source: kmsg.ConfigSourceStaticBrokerConfig})
+		list = append(list,
+			kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: k.Name, Source: kmsg.ConfigSourceStaticBrokerConfig})
 		if !value.sensitive() {
 			list[0].Value = &value.Text
 		}
@@ -65,7 +68,8 @@ func (v *Values) synonyms(value Value) (list []kmsg.DescribeConfigsResponseResou
 
 // Has reports whether a key already has this value. A listener inherits the value of the key without its prefix.
 //
-// A client can use the result to test a guess. Kafka allows that for the secrets of TLS stores, and no others match here.
+// A client can use the result to test a guess.
+// Kafka allows that for the secrets of TLS stores, and no others match here.
 func (v *Values) Has(name, text string) bool {
 	k, known := LookupKey(name)
 	if !known {
@@ -76,5 +80,6 @@ func (v *Values) Has(name, text string) bool {
 	if store, isType := strings.CutSuffix(name, "store.type"); isType && value.Text == "" { // it is detected from the file
 		return k.kind.ok(text) && !v.Has(store+"store.location", "")
 	}
-	return (!value.sensitive() || strings.HasPrefix(general, "ssl.")) && subtle.ConstantTimeCompare([]byte(value.Text), []byte(text)) == 1
+	return (!value.sensitive() || strings.HasPrefix(general, "ssl.")) &&
+		subtle.ConstantTimeCompare([]byte(value.Text), []byte(text)) == 1
 }

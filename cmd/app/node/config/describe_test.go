@@ -10,7 +10,8 @@ import (
 func TestDescribeAndHasRevealNoSecret(t *testing.T) {
 	settings := []Setting{
 		flagged("sasl.oauthbearer.jwks.endpoint.url", "https://user:hush@idp/keys"), flagged("super.users", "User:hush"),
-		flagged("listener.name.a.sasl.oauthbearer.jwks.endpoint.url", "https://idp/keys?key=hush"), flagged("listener.name.a.plain.sasl.jaas.config", "hush"),
+		flagged("listener.name.a.sasl.oauthbearer.jwks.endpoint.url", "https://idp/keys?key=hush"),
+		flagged("listener.name.a.plain.sasl.jaas.config", "hush"),
 	}
 	for _, k := range Keys(RoleBroker) {
 		if k.Secret {
@@ -18,11 +19,13 @@ func TestDescribeAndHasRevealNoSecret(t *testing.T) {
 		}
 	}
 	// The synonyms of this plain URL include the general one.
-	v, err := Load(RoleBroker, brokerFlags(append(settings, flagged("listener.name.b.sasl.oauthbearer.jwks.endpoint.url", "https://plain"))...))
+	v, err := Load(RoleBroker,
+		brokerFlags(append(settings, flagged("listener.name.b.sasl.oauthbearer.jwks.endpoint.url", "https://plain"))...))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text, err := json.Marshal(v.Describe(nil)); err != nil || strings.Contains(string(text), "hush") || !strings.Contains(string(text), "https://plain") {
+	if text, err := json.Marshal(v.Describe(nil)); err != nil ||
+		strings.Contains(string(text), "hush") || !strings.Contains(string(text), "https://plain") {
 		t.Errorf("described %s, error %v", text, err)
 	}
 	for _, s := range settings {
@@ -33,7 +36,8 @@ func TestDescribeAndHasRevealNoSecret(t *testing.T) {
 }
 
 func TestAcceptedValuesAreNotSilentlyIgnored(t *testing.T) {
-	b, err := LoadBroker(brokerFlags(flagged("log.message.timestamp.type", "logappendtime"), flagged("controlled.shutdown.timeout.ms", "0"),
+	b, err := LoadBroker(brokerFlags(flagged("log.message.timestamp.type", "logappendtime"),
+		flagged("controlled.shutdown.timeout.ms", "0"),
 		flagged("group.coordinator.rebalance.protocols", "classic,streams")))
 	if err != nil {
 		t.Fatal(err)

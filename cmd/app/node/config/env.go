@@ -16,7 +16,8 @@ var OwnVariables = regexp.MustCompile(`^SKIFF_(DATA|CONTROLLERS|COMMAND_CONFIG|P
 var serviceLink = regexp.MustCompile(`^(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_\d+_(TCP|UDP)(_.*)?)?)$`)
 
 // kafkaNoKeys matches variables that configure Kafka's start scripts and images, such as KAFKA_HEAP_OPTS.
-var kafkaNoKeys = regexp.MustCompile(`^(HEAP_OPTS|OPTS|HOME|VERSION|DEBUG|MODE|JMX_.*|JVM_.*|GC_.*|LOG4J_.*|LOG_DIR_PATH|USER|DIR|BIN.*|ENABLE_.*)$`)
+var kafkaNoKeys = regexp.MustCompile(
+	`^(HEAP_OPTS|OPTS|HOME|VERSION|DEBUG|MODE|JMX_.*|JVM_.*|GC_.*|LOG4J_.*|LOG_DIR_PATH|USER|DIR|BIN.*|ENABLE_.*)$`)
 
 // envFound holds the settings found in the environment.
 type envFound struct {
@@ -49,7 +50,8 @@ func readEnv(environ []string) envFound {
 }
 
 func (f *envFound) add(names map[string]string, prefix, rest, value string) {
-	s := Setting{Key: cmp.Or(names[rest], scopedEnv(rest)), Value: strings.TrimSpace(value), Source: Source{Kind: SourceEnv, Name: prefix + rest}}
+	s := Setting{Key: cmp.Or(names[rest],
+		scopedEnv(rest)), Value: strings.TrimSpace(value), Source: Source{Kind: SourceEnv, Name: prefix + rest}}
 	if s.Key != "" {
 		f.settings = append(f.settings, s)
 		return
@@ -72,8 +74,8 @@ func (f *envFound) add(names map[string]string, prefix, rest, value string) {
 // CombinedVariable is set in the environment of the processes of a container that runs both roles.
 const CombinedVariable = "SKIFF_COMBINED"
 
-// Environ returns SKIFF_* variables that give a child process the same configuration. Unlike command-line flags, they do not
-// show secrets to other users.
+// Environ returns SKIFF_* variables that give a child process the same configuration. Unlike command-line flags, they
+// do not show secrets to other users.
 func (v *Values) Environ() []string {
 	var environ []string
 	for _, value := range v.All() {

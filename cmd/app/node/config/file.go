@@ -40,14 +40,16 @@ func ReadFile(path string) ([]Setting, error) {
 	}
 	data, err := ReadBounded(path)
 	if err != nil {
-		return nil, &exit.Error{Code: exit.CodeUsage, Cause: fmt.Sprintf("configuration file: %v", err), Fix: "pass the path of a readable file to --config", Err: err}
+		return nil, &exit.Error{Code: exit.CodeUsage, Cause: fmt.Sprintf("configuration file: %v",
+			err), Fix: "pass the path of a readable file to --config", Err: err}
 	}
 	settings, err := parseFile(path, data)
 	if err != nil {
 		return nil, &exit.Error{Code: exit.CodeUsage, Cause: err.Error(), Fix: "correct the file", Err: err}
 	}
 	if len(settings) == 0 {
-		return nil, exit.Usage("add the node's settings to the file, or omit --config", "configuration file %s has no keys", path)
+		return nil, exit.Usage("add the node's settings to the file, or omit --config",
+			"configuration file %s has no keys", path)
 	}
 	return settings, nil
 }
@@ -105,7 +107,8 @@ func ParseProperties(name string, data []byte) ([]Setting, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s:%d: %w", name, number, err)
 		}
-		settings = append(settings, Setting{Key: key, Value: value, Source: Source{Kind: SourceFile, Name: name, Line: number}})
+		settings = append(settings,
+			Setting{Key: key, Value: value, Source: Source{Kind: SourceFile, Name: name, Line: number}})
 	}
 	return settings, nil
 }
@@ -290,6 +293,7 @@ func (w *yamlWalk) add(key, value string, line int) error {
 		return fmt.Errorf("%s:%d: %s is already set at line %d", w.name, line, key, first)
 	}
 	w.seen[key] = line
-	w.settings = append(w.settings, Setting{Key: key, Value: value, Source: Source{Kind: SourceFile, Name: w.name, Line: line}})
+	w.settings = append(w.settings,
+		Setting{Key: key, Value: value, Source: Source{Kind: SourceFile, Name: w.name, Line: line}})
 	return nil
 }

@@ -31,11 +31,13 @@ type shortcut struct {
 // AddFlags adds --config, --set and the shortcuts of a role to the flags of a command.
 func AddFlags(set *pflag.FlagSet, role Role) *Flags {
 	f := &Flags{set: set, role: role}
-	set.StringArrayVarP(&f.files, "config", "c", nil, "configuration `FILE`: Kafka's .properties, or YAML with the same keys (repeatable; a later file takes precedence)")
+	set.StringArrayVarP(&f.files, "config", "c", nil,
+		"configuration `FILE`: Kafka's .properties, or YAML with the same keys (repeatable; a later file takes precedence)")
 	set.StringArrayVar(&f.settings, "set", nil, "set a config key, as `KEY=VALUE` (repeatable)")
 	f.add("node-id", "node.id", "unique `ID` of this node")
 	f.add("listeners", "listeners", "addresses to listen on, as `NAME://host:port`")
-	f.add("advertised-listeners", "advertised.listeners", "addresses that clients and other nodes connect to, as `NAME://host:port`")
+	f.add("advertised-listeners", "advertised.listeners",
+		"addresses that clients and other nodes connect to, as `NAME://host:port`")
 	f.add("controllers", "controller.quorum.bootstrap.servers", "addresses of the quorum nodes, as `host:port,...`")
 	f.add("admin", "admin.listeners", "`host:port` for health checks and metrics; empty disables them")
 	f.add("log-format", "log.format", "log format: text or json")
@@ -83,7 +85,8 @@ func (f *Flags) Input() (Input, error) {
 		if other, twice := seen[s.key]; twice {
 			return Input{}, exit.Usage("remove one of the flags", "%s is set by both --%s and %s", s.key, s.flag, other)
 		}
-		in.Flags = append(in.Flags, Setting{Key: s.key, Value: strings.TrimSpace(*s.value), Source: Source{Kind: SourceFlag, Name: "--" + s.flag}})
+		in.Flags = append(in.Flags,
+			Setting{Key: s.key, Value: strings.TrimSpace(*s.value), Source: Source{Kind: SourceFlag, Name: "--" + s.flag}})
 	}
 	return in, nil
 }
@@ -99,7 +102,8 @@ var errEmpty = errors.New("is a shell variable unset?")
 func RefuseEmpty(set *pflag.FlagSet) {
 	set.VisitAll(func(f *pflag.Flag) {
 		_, done := f.Value.(nonEmpty)
-		if done || f.Annotations[mayBeEmpty] != nil || !slices.Contains([]string{"string", "stringSlice", "stringArray"}, f.Value.Type()) {
+		if done || f.Annotations[mayBeEmpty] != nil ||
+			!slices.Contains([]string{"string", "stringSlice", "stringArray"}, f.Value.Type()) {
 			return
 		}
 		f.Value = nonEmpty{f.Value}

@@ -28,7 +28,8 @@ var assignorNames = map[string]string{
 
 var (
 	assignorList   = listOf("a list of uniform and range; Skiff cannot load Java classes", func(name string) bool { return assignorNames[name] != "" })
-	groupProtocols = listOf("a list of classic, consumer, share and streams", oneOf("classic", "consumer", "share", "streams").ok)
+	groupProtocols = listOf("a list of classic, consumer, share and streams",
+		oneOf("classic", "consumer", "share", "streams").ok)
 )
 
 // listOf accepts a list that has at least one item, and only items that pass ok.
@@ -57,14 +58,15 @@ func readGroupProtocol(v *Values) GroupProtocol {
 func unservedProtocols(v *Values) (warnings []string) {
 	for _, name := range v.list("group.coordinator.rebalance.protocols") {
 		if strings.EqualFold(name, "share") || strings.EqualFold(name, "streams") {
-			warnings = append(warnings, "group.coordinator.rebalance.protocols has "+name+", which has no effect: Skiff serves only classic and consumer")
+			warnings = append(warnings,
+				"group.coordinator.rebalance.protocols has "+name+", which has no effect: Skiff serves only classic and consumer")
 		}
 	}
 	return warnings
 }
 
-// readGroupDefaults returns the defaults and bounds of group configs that are set. The controller checks a group's configs
-// against its own values, and each broker applies its own.
+// readGroupDefaults returns the defaults and bounds of group configs that are set. The controller checks a group's
+// configs against its own values, and each broker applies its own.
 func readGroupDefaults(v *Values) (topicconfig.Static, error) {
 	static := topicconfig.Static{}
 	for _, k := range topicconfig.GroupStaticKeys() {

@@ -73,14 +73,16 @@ func TestKafkasFilesAreTakenUnchanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b.NodeID != 2 || !slices.Equal(b.BootstrapServers, []string{"localhost:9093"}) || b.Advertised[0].String() != "PLAINTEXT://localhost:9092" || len(b.Warnings) != 1 || b.SendBufferBytes != 102400 {
+	if b.NodeID != 2 || !slices.Equal(b.BootstrapServers, []string{"localhost:9093"}) ||
+		b.Advertised[0].String() != "PLAINTEXT://localhost:9092" || len(b.Warnings) != 1 || b.SendBufferBytes != 102400 {
 		t.Errorf("%+v", b)
 	}
 	q, err := LoadQuorum(kafkaFile(t, kafkaController))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if q.NodeID != 1 || q.Advertised.String() != "CONTROLLER://localhost:9093" || q.DataDir != "/tmp/kraft-controller-logs" {
+	if q.NodeID != 1 || q.Advertised.String() != "CONTROLLER://localhost:9093" ||
+		q.DataDir != "/tmp/kraft-controller-logs" {
 		t.Errorf("%+v", q)
 	}
 	_, err = LoadBroker(kafkaFile(t, kafkaServer))
@@ -92,19 +94,22 @@ func TestKafkasFilesAreTakenUnchanged(t *testing.T) {
 		t.Errorf("%+v, %v", b, err)
 	}
 	q, err = LoadQuorum(kafkaFile(t, kafkaServer, flagged("process.roles", "controller")))
-	if err != nil || q.Listener.String() != "CONTROLLER://:9093" || q.Advertised.String() != "CONTROLLER://localhost:9093" {
+	if err != nil || q.Listener.String() != "CONTROLLER://:9093" ||
+		q.Advertised.String() != "CONTROLLER://localhost:9093" {
 		t.Errorf("%+v, %v", q, err)
 	}
 }
 
 // Without bootstrap servers, the addresses in controller.quorum.voters are used.
 func TestTheQuorumIsFoundByKafkasVoters(t *testing.T) {
-	static := strings.Replace(kafkaBroker, "controller.quorum.bootstrap.servers=localhost:9093", "controller.quorum.voters=1@a:9093, 2@b:9093", 1)
+	static := strings.Replace(kafkaBroker, "controller.quorum.bootstrap.servers=localhost:9093",
+		"controller.quorum.voters=1@a:9093, 2@b:9093", 1)
 	b, err := LoadBroker(kafkaFile(t, static))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !slices.Equal(b.BootstrapServers, []string{"a:9093", "b:9093"}) || b.Values.Source("controller.quorum.bootstrap.servers").Line != 3 {
+	if !slices.Equal(b.BootstrapServers, []string{"a:9093", "b:9093"}) ||
+		b.Values.Source("controller.quorum.bootstrap.servers").Line != 3 {
 		t.Errorf("%v from %s", b.BootstrapServers, b.Values.Source("controller.quorum.bootstrap.servers"))
 	}
 	b, err = LoadBroker(kafkaFile(t, static, flagged("controller.quorum.bootstrap.servers", "c:1")))

@@ -14,8 +14,8 @@ import (
 // skiffPropertiesHeader begins the meta.properties that a quorum node writes for Kafka's tools.
 const skiffPropertiesHeader = "# Written by Skiff"
 
-// RefuseKafkaDirectories calls [RefuseKafkaDirectory] for every directory of the configuration. Call it before the first
-// write to any of them.
+// RefuseKafkaDirectories calls [RefuseKafkaDirectory] for every directory of the configuration. Call it before the
+// first write to any of them.
 func (n Node) RefuseKafkaDirectories() error {
 	for _, key := range []string{"log.dirs", "metadata.log.dir", "snapshot.archive.dir"} {
 		dirs := []string{n.Values.values[key].Text} // empty for a key of the other role
@@ -31,9 +31,9 @@ func (n Node) RefuseKafkaDirectories() error {
 	return nil
 }
 
-// RefuseKafkaDirectory returns an error with [exit.CodeRefused] if dir is a log directory of Apache Kafka, or would be created
-// in one. Skiff would start there without topics, and Kafka refuses to start beside directories that are not partitions.
-// setting is the key or flag that names dir.
+// RefuseKafkaDirectory returns an error with [exit.CodeRefused] if dir is a log directory of Apache Kafka, or would be
+// created in one. Skiff would start there without topics, and Kafka refuses to start beside directories that are not
+// partitions. setting is the key or flag that names dir.
 func RefuseKafkaDirectory(dir, setting string) error {
 	if dir == "" {
 		return nil
@@ -48,9 +48,10 @@ func RefuseKafkaDirectory(dir, setting string) error {
 		return nil
 	}
 	return &exit.Error{
-		Code:  exit.CodeRefused,
-		Cause: fmt.Sprintf("%s contains data of Apache Kafka (meta.properties), which Skiff cannot read; nothing was changed", dir),
-		Fix:   fmt.Sprintf("set %s to an empty directory elsewhere, and copy the topics with a Kafka client", setting),
+		Code: exit.CodeRefused,
+		Cause: fmt.Sprintf(
+			"%s contains data of Apache Kafka (meta.properties), which Skiff cannot read; nothing was changed", dir),
+		Fix: fmt.Sprintf("set %s to an empty directory elsewhere, and copy the topics with a Kafka client", setting),
 	}
 }
 

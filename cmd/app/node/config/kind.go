@@ -96,10 +96,11 @@ var (
 		_, err := ParsePeers(s)
 		return err == nil
 	}}
-	protocolMap = kind{want: "a list of NAME:PROTOCOL, where PROTOCOL is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", ok: func(s string) bool {
-		_, err := ParseProtocols(s)
-		return err == nil
-	}}
+	protocolMap = kind{want: "a list of NAME:PROTOCOL, where PROTOCOL is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",
+		ok: func(s string) bool {
+			_, err := ParseProtocols(s)
+			return err == nil
+		}}
 )
 
 // CompilePattern compiles a regular expression that is anchored at both ends.

@@ -50,7 +50,8 @@ func readLimits(v *Values, listeners []Listener) (Limits, error) {
 		l.Listeners[listener.Name] = ConnectionLimits{own("max.connections"), own("max.connection.creation.rate")}
 	}
 	if l.QueuedRequestBytes > 0 && l.QueuedRequestBytes < v.int64("socket.request.max.bytes") {
-		return l, v.problem("queued.max.request.bytes", "raise it, or lower socket.request.max.bytes", "must be at least socket.request.max.bytes (%d)", v.int64("socket.request.max.bytes"))
+		return l, v.problem("queued.max.request.bytes", "raise it, or lower socket.request.max.bytes",
+			"must be at least socket.request.max.bytes (%d)", v.int64("socket.request.max.bytes"))
 	}
 	return l, l.readOverrides(v)
 }
@@ -68,7 +69,8 @@ func (l *Limits) readOverrides(v *Values) (err error) {
 		return v.problem(key, "write IP addresses and not host names, for example 10.0.0.1:200,[fd00::1]:50", "%v", err)
 	}
 	if l.ConnectionsPerAddress == 0 && len(l.ConnectionsByAddress) == 0 {
-		return v.problem("max.connections.per.ip", "raise it, or list the allowed addresses in "+key, "no client could connect")
+		return v.problem("max.connections.per.ip", "raise it, or list the allowed addresses in "+key,
+			"no client could connect")
 	}
 	return nil
 }

@@ -11,7 +11,8 @@ import (
 
 func TestLimitsUseTheKeysOfKafka(t *testing.T) {
 	in := brokerFlags()
-	in.Flags = append(in.Flags, flagged("max.connections", "900"), flagged("listener.name.plaintext.max.connection.creation.rate", "7"),
+	in.Flags = append(in.Flags, flagged("max.connections", "900"),
+		flagged("listener.name.plaintext.max.connection.creation.rate", "7"),
 		flagged("max.connections.per.ip", "0"), flagged("max.connections.per.ip.overrides", "10.0.0.1:5, [::1]:0,fd00::1:3"),
 		flagged("quota.window.num", "4"), flagged("quota.window.size.seconds", "2"))
 	b, err := LoadBroker(in)
@@ -19,9 +20,12 @@ func TestLimitsUseTheKeysOfKafka(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Limits{
-		ConnectionLimits: ConnectionLimits{ConnectionsMax: 900}, Listeners: map[string]ConnectionLimits{"PLAINTEXT": {ConnectionRateMax: 7}},
-		ConnectionsByAddress: map[netip.Addr]int{netip.MustParseAddr("10.0.0.1"): 5, netip.IPv6Loopback(): 0, netip.MustParseAddr("fd00::1"): 3},
-		QueuedRequestBytes:   -1, FetchBytes: 16 << 20, QuotaWindow: 2 * time.Second, QuotaBurst: 6 * time.Second,
+		ConnectionLimits: ConnectionLimits{ConnectionsMax: 900},
+		Listeners:        map[string]ConnectionLimits{"PLAINTEXT": {ConnectionRateMax: 7}},
+		ConnectionsByAddress: map[netip.Addr]int{
+			netip.MustParseAddr("10.0.0.1"): 5, netip.IPv6Loopback(): 0, netip.MustParseAddr("fd00::1"): 3,
+		},
+		QueuedRequestBytes: -1, FetchBytes: 16 << 20, QuotaWindow: 2 * time.Second, QuotaBurst: 6 * time.Second,
 	}
 	if !reflect.DeepEqual(b.Limits, want) {
 		t.Errorf("got %+v, want %+v", b.Limits, want)
@@ -30,8 +34,10 @@ func TestLimitsUseTheKeysOfKafka(t *testing.T) {
 
 func TestLimitsThatCannotWorkAreRefused(t *testing.T) {
 	for _, s := range []Setting{
-		flagged("max.connections.per.ip", "0"), flagged("queued.max.request.bytes", "1000"), flagged("max.connections.per.ip.overrides", "5"),
-		flagged("max.connections.per.ip.overrides", "db.example:5"), flagged("max.connections.per.ip.overrides", "10.0.0.1:-1"),
+		flagged("max.connections.per.ip", "0"), flagged("queued.max.request.bytes", "1000"),
+		flagged("max.connections.per.ip.overrides", "5"),
+		flagged("max.connections.per.ip.overrides", "db.example:5"),
+		flagged("max.connections.per.ip.overrides", "10.0.0.1:-1"),
 	} {
 		in := brokerFlags()
 		in.Flags = append(in.Flags, s)
@@ -64,7 +70,8 @@ func TestReplicaSelectorNeedsKafkasClassAndARack(t *testing.T) {
 
 // The largest value is how Kafka's users keep committed offsets forever.
 func TestLongRetentionsDoNotOverflow(t *testing.T) {
-	b, err := LoadBroker(brokerFlags(flagged("offsets.retention.minutes", "2147483647"), flagged("producer.id.expiration.ms", "2147483647")))
+	b, err := LoadBroker(brokerFlags(flagged("offsets.retention.minutes", "2147483647"),
+		flagged("producer.id.expiration.ms", "2147483647")))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -131,7 +131,8 @@ func (v *Values) interBroker(listeners []Listener) (string, error) {
 		i = 0
 	}
 	if l := listeners[i]; protocol != "" && l.Protocol != protocol {
-		return "", v.problem(protocolKey, "remove the key, and set "+nameKey+" to a listener that uses "+protocol, "brokers would replicate over listener %s, which uses %s", l.Name, l.Protocol)
+		return "", v.problem(protocolKey, "remove the key, and set "+nameKey+" to a listener that uses "+protocol,
+			"brokers would replicate over listener %s, which uses %s", l.Name, l.Protocol)
 	}
 	return listeners[i].Name, nil
 }
@@ -156,15 +157,18 @@ func (b *Broker) readSecurity(v *Values) error {
 				return err
 			}
 		}
-		if b.acceptsFollowers(l) && v.word("node.identity") == "certificate" && (s.TLS == nil || s.TLS.ClientAuth == tls.NoClientCert) {
+		if b.acceptsFollowers(l) && v.word("node.identity") == "certificate" &&
+			(s.TLS == nil || s.TLS.ClientAuth == tls.NoClientCert) {
 			return v.problem("node.identity", "give the listener TLS, and set "+ScopedKey(l.Name, "ssl.client.auth")+"=required",
 				"brokers replicate over listener %s, which does not ask for certificates", l.Name)
 		}
 		b.Security = append(b.Security, s)
 	}
-	usesTLS := b.ControllerTLS != nil || slices.ContainsFunc(b.Security, func(s ListenerSecurity) bool { return s.TLS != nil })
+	usesTLS := b.ControllerTLS != nil ||
+		slices.ContainsFunc(b.Security, func(s ListenerSecurity) bool { return s.TLS != nil })
 	if !usesTLS && v.word("ssl.client.auth") != "none" && v.word(UnenforcedKey) != "accept" {
-		return v.problem("ssl.client.auth", "remove the key, or map a listener to SSL in listener.security.protocol.map", "no listener has TLS")
+		return v.problem("ssl.client.auth",
+			"remove the key, or map a listener to SSL in listener.security.protocol.map", "no listener has TLS")
 	}
 	return v.checkAuthenticationScopes(b.Listeners)
 }
@@ -184,7 +188,8 @@ func (v *Values) listenerSecurity(l Listener) (s ListenerSecurity, err error) {
 		}
 		s.TLS = &settings
 	} else if ownClientAuth && v.word(clientAuth) != "none" {
-		return s, v.problem(clientAuth, "remove the key, or map the listener to SSL in listener.security.protocol.map", "listener %s has no TLS", l.Name)
+		return s, v.problem(clientAuth, "remove the key, or map the listener to SSL in listener.security.protocol.map",
+			"listener %s has no TLS", l.Name)
 	}
 	if usesSASL {
 		err = v.readSASL(l.Name, &s)
@@ -216,7 +221,8 @@ func (b *Broker) SecurityWarnings() (warnings []string) {
 			if slices.Contains(s.SASL.Mechanisms, sasl.Plain) || slices.Contains(s.SASL.Mechanisms, sasl.OAuthBearer) {
 				visible = "passwords, tokens and records"
 			}
-			warnings = append(warnings, fmt.Sprintf("listener %s has no TLS: %s are readable on the network; use SASL_SSL", l.Name, visible))
+			warnings = append(warnings,
+				fmt.Sprintf("listener %s has no TLS: %s are readable on the network; use SASL_SSL", l.Name, visible))
 		}
 	}
 	risk := "can read, write and delete all data"
@@ -224,10 +230,13 @@ func (b *Broker) SecurityWarnings() (warnings []string) {
 		risk = "has the rights of User:ANONYMOUS"
 	}
 	if open != nil {
-		warnings = append(warnings, fmt.Sprintf("clients of listener %s are not authenticated: every host that reaches it %s; see docs/operate/security.md", strings.Join(open, ", "), risk))
+		warnings = append(warnings,
+			fmt.Sprintf("clients of listener %s are not authenticated: every host that reaches it %s; see docs/operate/security.md",
+				strings.Join(open, ", "), risk))
 	}
 	if unauthorized != nil {
-		warnings = append(warnings, fmt.Sprintf("every user of listener %s may do everything; set authorizer.class.name=%s to check ACLs", strings.Join(unauthorized, ", "), standardAuthorizer))
+		warnings = append(warnings, fmt.Sprintf("every user of listener %s may do everything; set authorizer.class.name=%s to check ACLs",
+			strings.Join(unauthorized, ", "), standardAuthorizer))
 	}
 	return warnings
 }

@@ -29,7 +29,8 @@ func TestUnusableListenerSettingsSayWhatToWrite(t *testing.T) {
 		{"ssl.client.auth=required", "no listener has TLS", "remove the key"},
 		{withSASL, "GSSAPI", "sasl.enabled.mechanisms=SCRAM-SHA-512"},
 		{withSASL + "sasl.enabled.mechanisms=GSSAPI", "GSSAPI is not supported", "=SCRAM-SHA-512"},
-		{withPlain, "only the container image reads JAAS files", "listener.name.sasl_ssl.plain.sasl.jaas.config=" + plainModule},
+		{withPlain, "only the container image reads JAAS files", "listener.name.sasl_ssl.plain.sasl.jaas.config=" +
+			plainModule},
 		{withPlain + plainModule + `user_a="hunter2"`, "final semicolon", plainModule},
 		{withPlain + `com.example.Ldap required password="hunter2";`, "com.example.Ldap is not supported", plainModule},
 		{withPlain + plainModule + `user_a="${file:/hunter2:a}";`, "config.providers", "sasl.jaas.config.file"},
@@ -48,12 +49,17 @@ func TestUnusableListenerSettingsSayWhatToWrite(t *testing.T) {
 		{withOAuth + "sasl.oauthbearer.expected.audiance=kafka", "unknown key", "expected.audience"},
 		{withScram + "security.inter.broker.protocol=SSL", "which uses SASL_SSL", "inter.broker.listener.name"},
 		{withScram + "security.inter.broker.protocol=SASL_SSL", "sasl.mechanism.inter.broker.protocol", "an SSL listener"},
-		{withScram + "security.inter.broker.protocol=SASL_SSL\nsasl.mechanism.inter.broker.protocol=SCRAM-SHA-512", "cannot log in", `username="broker"`},
+		{withScram +
+			"security.inter.broker.protocol=SASL_SSL\nsasl.mechanism.inter.broker.protocol=SCRAM-SHA-512",
+			"cannot log in", `username="broker"`},
 		{withScram + "listener.name.plaintext.ssl.client.auth=required", "has no TLS", "listener.security.protocol.map"},
-		{withCertificate + "listeners=SSL://:1\ncontroller.tls=required\nnode.identity=certificate", "does not ask for certificates", "listener.name.ssl.ssl.client.auth=required"},
+		{withCertificate +
+			"listeners=SSL://:1\ncontroller.tls=required\nnode.identity=certificate",
+			"does not ask for certificates", "listener.name.ssl.ssl.client.auth=required"},
 	} {
 		_, err := loadListeners(t, c.text)
-		if fix := refused(t, err, exit.CodeUsage, c.cause); !strings.Contains(fix, c.fix) || strings.Contains(err.Error()+fix, "hunter2") {
+		fix := refused(t, err, exit.CodeUsage, c.cause)
+		if !strings.Contains(fix, c.fix) || strings.Contains(err.Error()+fix, "hunter2") {
 			t.Errorf("%v: the fix is %q, want %q and no password", err, fix, c.fix)
 		}
 	}
@@ -68,7 +74,8 @@ func TestListenerSettingsFollowKafkasRules(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := b.Security[0]
-	if b.InterBroker != "PLAINTEXT" || s.requiresCertificate() || s.SASL.Passwords["ann"] != "hunter2" || s.SessionMax["PLAIN"] != time.Second || s.SessionMax["SCRAM-SHA-256"] != 5*time.Second {
+	if b.InterBroker != "PLAINTEXT" || s.requiresCertificate() || s.SASL.Passwords["ann"] != "hunter2" ||
+		s.SessionMax["PLAIN"] != time.Second || s.SessionMax["SCRAM-SHA-256"] != 5*time.Second {
 		t.Errorf("got %s and %+v", b.InterBroker, s)
 	}
 	for _, v := range b.Values.All() {
@@ -97,7 +104,8 @@ func TestWarningsAboutUnprotectedListeners(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := b.SecurityWarnings()
-		if len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) || b.Security[0].Exposed != c.exposed {
+		if len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) ||
+			b.Security[0].Exposed != c.exposed {
 			t.Errorf("%s: got %q, want %q", c.text, got, c.want)
 		}
 	}
@@ -109,7 +117,8 @@ func TestSettingsForOtherProcessesOnlyCauseWarnings(t *testing.T) {
 		"KAFKA_LISTENER_NAME_SASL_SSL_OAUTHBEARER_SASL_LOGIN_CLASS", "KAFKA_LISTENER_NAME_OTHER_SASL_ENABLED_MECHANISMS",
 	}
 	for _, variable := range ignored {
-		b, err := loadListeners(t, withScram+"listener.security.protocol.map=OTHER:SASL_SSL\nlistener.name.controller.ssl.client.auth=required", variable+"=1")
+		b, err := loadListeners(t, withScram+
+			"listener.security.protocol.map=OTHER:SASL_SSL\nlistener.name.controller.ssl.client.auth=required", variable+"=1")
 		if err != nil {
 			t.Fatal(err)
 		}

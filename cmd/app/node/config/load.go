@@ -98,14 +98,16 @@ func Load(role Role, in Input) (*Values, error) {
 	return v, nil
 }
 
-// CheckSettings validates each KEY=VALUE of a Helm value on its own. It reads no secret file, because only the node has it.
+// CheckSettings validates each KEY=VALUE of a Helm value on its own.
+// It reads no secret file, because only the node has it.
 func CheckSettings(role Role, settings []string, origin string) error {
 	var in Input
 	for _, text := range settings {
 		key, value, _ := strings.Cut(text, "=")
 		name, isFile := strings.CutSuffix(key, SecretFileSuffix)
 		if k, known := LookupKey(name); !isFile || !known || !k.Secret {
-			in.Flags = append(in.Flags, Setting{Key: key, Value: strings.TrimSpace(value), Source: Source{Kind: SourceHelm, Name: origin}})
+			in.Flags = append(in.Flags,
+				Setting{Key: key, Value: strings.TrimSpace(value), Source: Source{Kind: SourceHelm, Name: origin}})
 		}
 	}
 	_, err := Load(role, in)
@@ -123,7 +125,8 @@ func (v *Values) misplaced() []string {
 	if settings == nil {
 		return nil
 	}
-	return []string{fmt.Sprintf("these settings take effect only in the configuration of %s: %s", v.role.other(), FormatSettings(settings))}
+	return []string{fmt.Sprintf("these settings take effect only in the configuration of %s: %s",
+		v.role.other(), FormatSettings(settings))}
 }
 
 // deriveBootstrap uses the addresses in controller.quorum.voters if no bootstrap servers are set.
@@ -258,7 +261,8 @@ func (l *layers) validate(v *Values) error {
 		fix = "use the path of a readable file that contains the secret"
 	}
 	for _, s := range l.unknown {
-		if s.Source.Kind == SourceFile && strings.Trim(s.Value, "=") == "" && Base64Line.MatchString(s.Key) { // it may be part of a private key
+		// It may be part of a private key.
+		if s.Source.Kind == SourceFile && strings.Trim(s.Value, "=") == "" && Base64Line.MatchString(s.Key) {
 			wrong = append(wrong, fmt.Sprintf("%s is not key=value", s.Source))
 			fix = cmp.Or(fix, "if a value has several lines, end all but the last with a backslash")
 			continue
@@ -271,12 +275,14 @@ func (l *layers) validate(v *Values) error {
 	for _, k := range append(Keys(v.role), v.scopedKeys()...) {
 		value := v.values[k.Name]
 		if quoted(value.Text) {
-			wrong = append(wrong, fmt.Sprintf("%s = %s (%s): the quotes would be part of the value", k.Name, value.Shown(), value.Source))
+			wrong = append(wrong,
+				fmt.Sprintf("%s = %s (%s): the quotes would be part of the value", k.Name, value.Shown(), value.Source))
 			fix = cmp.Or(fix, "write the value without quotes")
 			continue
 		}
 		if ProviderReference.MatchString(value.Text) { // for a secret, the placeholder itself would become the password
-			wrong = append(wrong, fmt.Sprintf("%s (%s): placeholders of config.providers are not supported", k.Name, value.Source))
+			wrong = append(wrong,
+				fmt.Sprintf("%s (%s): placeholders of config.providers are not supported", k.Name, value.Source))
 			fix = cmp.Or(fix, placeholderFix(k))
 			continue
 		}
@@ -289,7 +295,8 @@ func (l *layers) validate(v *Values) error {
 		}
 	}
 	if invalid := invalidUnused(l.unused); invalid != nil {
-		wrong, fix = append(wrong, invalid...), cmp.Or(fix, "correct the value, or remove the key: it has no effect on this process")
+		wrong, fix = append(wrong, invalid...), cmp.Or(fix,
+			"correct the value, or remove the key: it has no effect on this process")
 	}
 	if wrong == nil {
 		return nil
@@ -333,7 +340,9 @@ func (l *layers) warnings() []string {
 		lines = append(lines, "these keys are set more than once, and the last value is used: "+strings.Join(l.twice, ", "))
 	}
 	for _, key := range l.exposed {
-		lines = append(lines, fmt.Sprintf("%s is on the command line, where every user of this machine can read it; put it into a file and set %s%s", key, key, SecretFileSuffix))
+		lines = append(lines,
+			fmt.Sprintf("%s is on the command line, where every user of this machine can read it; put it into a file and set %s%s",
+				key, key, SecretFileSuffix))
 	}
 	return lines
 }

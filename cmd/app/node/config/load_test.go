@@ -69,7 +69,8 @@ func TestFlagBeatsEnvironmentBeatsFileBeatsDefault(t *testing.T) {
 }
 
 func TestEnvironmentOverlaysTheFile(t *testing.T) {
-	path := write(t, "server.properties", "node.id=1\nbroker.rack=a\nlog.dirs=/data\ncontroller.quorum.bootstrap.servers=a:9093\n")
+	path := write(t, "server.properties",
+		"node.id=1\nbroker.rack=a\nlog.dirs=/data\ncontroller.quorum.bootstrap.servers=a:9093\n")
 	b, err := LoadBroker(fromFile(path, "KAFKA_BROKER_RACK=b"))
 	if err != nil {
 		t.Fatal(err)
@@ -84,7 +85,8 @@ func TestKafkasOwnFileIsTakenUnchanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(b.Warnings) != 1 || strings.Contains(b.Warnings[0], "num.partitions") || !strings.Contains(b.Warnings[0], "num.io.threads (testdata/kafka-broker.properties:") {
+	if len(b.Warnings) != 1 || strings.Contains(b.Warnings[0], "num.partitions") ||
+		!strings.Contains(b.Warnings[0], "num.io.threads (testdata/kafka-broker.properties:") {
 		t.Errorf("want one warning that lists unused keys with their places, got %q", b.Warnings)
 	}
 	if b.NodeID != 2 || b.Advertised[0].String() != "PLAINTEXT://localhost:9092" || b.Listeners[0].Host != "" {
@@ -94,7 +96,8 @@ func TestKafkasOwnFileIsTakenUnchanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if q.NodeID != 1 || q.Listener.String() != "CONTROLLER://:9093" || q.Advertised.String() != "CONTROLLER://localhost:9093" || q.DataDir != "/tmp/kraft-controller-logs" {
+	if q.NodeID != 1 || q.Listener.String() != "CONTROLLER://:9093" ||
+		q.Advertised.String() != "CONTROLLER://localhost:9093" || q.DataDir != "/tmp/kraft-controller-logs" {
 		t.Errorf("got %d %v %v %s", q.NodeID, q.Listener, q.Advertised, q.DataDir)
 	}
 }
@@ -109,7 +112,8 @@ func TestUnknownKeyNamesTheNearest(t *testing.T) {
 
 func TestQuotedValuesAreRefused(t *testing.T) {
 	_, err := Load(RoleBroker, fromFile(write(t, "server.properties", "node.id=1\nlog.dirs=\"/data\"\n")))
-	if fix := refused(t, err, exit.CodeUsage, "log.dirs", "the quotes would be part of the value"); fix != "write the value without quotes" {
+	fix := refused(t, err, exit.CodeUsage, "log.dirs", "the quotes would be part of the value")
+	if fix != "write the value without quotes" {
 		t.Errorf("fix: %q", fix)
 	}
 }
@@ -160,7 +164,8 @@ func TestBadValueNamesKeySourceAndExpectation(t *testing.T) {
 }
 
 func TestEveryMistakeIsNamedAtOnce(t *testing.T) {
-	_, err := Load(RoleBroker, Input{Flags: []Setting{flagged("foo.bar", "1"), flagged("node.id", "x"), flagged("num.partitions", "y")}})
+	_, err := Load(RoleBroker,
+		Input{Flags: []Setting{flagged("foo.bar", "1"), flagged("node.id", "x"), flagged("num.partitions", "y")}})
 	if fix := refused(t, err, exit.CodeUsage, "foo.bar", "node.id", "num.partitions"); fix == "" {
 		t.Error("no fix")
 	}
@@ -231,7 +236,8 @@ inter.broker.listener.name: ~
 		t.Fatal(err)
 	}
 	if b.NodeID != 4 || !slices.Equal(b.LogDirs, []string{"/a", "/b"}) || b.Rack != "1" || b.AutoCreateTopics ||
-		!slices.Equal(b.BootstrapServers, []string{"c1:9093", "c2:9093"}) || b.Values.Source("controller.quorum.bootstrap.servers").Line != 6 {
+		!slices.Equal(b.BootstrapServers, []string{"c1:9093", "c2:9093"}) ||
+		b.Values.Source("controller.quorum.bootstrap.servers").Line != 6 {
 		t.Errorf("got %+v", b)
 	}
 }
@@ -258,7 +264,8 @@ func TestYAMLIsRefused(t *testing.T) {
 
 func TestReportPrintsOneLineOfCauseAndOneOfFix(t *testing.T) {
 	var b strings.Builder
-	if code := Report(&b, "skiff", errors.Join(exit.Usage("do that", "wrong"), errors.New("and more"))); code != exit.CodeUsage {
+	if code := Report(&b,
+		"skiff", errors.Join(exit.Usage("do that", "wrong"), errors.New("and more"))); code != exit.CodeUsage {
 		t.Errorf("code %d", code)
 	}
 	if got, want := b.String(), "skiff: wrong; and more\nfix: do that\n"; got != want {
@@ -286,7 +293,8 @@ func TestUnusedKeysAreValidated(t *testing.T) {
 
 func TestMinISRAboveTheReplicationFactorIsReported(t *testing.T) {
 	for _, key := range []string{"default.replication.factor", "offsets.topic.replication.factor"} {
-		b, err := LoadBroker(brokerFlags(flagged("min.insync.replicas", "3"), flagged("default.replication.factor", "3"), flagged(key, "2")))
+		b, err := LoadBroker(brokerFlags(flagged("min.insync.replicas", "3"),
+			flagged("default.replication.factor", "3"), flagged(key, "2")))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -139,7 +139,8 @@ func (v *Values) checkRoles() error {
 		return v.problem("process.roles", fmt.Sprintf("run two processes: this one with --set process.roles=%s, and skiff %s for the other role, each with its own --node-id and --data-dir", v.role.KafkaRole(), v.role.other()),
 			"a process can have only one role")
 	}
-	return v.problem("process.roles", "start the other binary with this file, or correct process.roles", "%s requires %q", v.role, v.role.KafkaRole())
+	return v.problem("process.roles", "start the other binary with this file, or correct process.roles",
+		"%s requires %q", v.role, v.role.KafkaRole())
 }
 
 func (v *Values) topicDefaults() TopicDefaults {
@@ -183,7 +184,8 @@ func (v *Values) protocols(key string, listeners []Listener) ([]Listener, error)
 			protocol, mapped = "PLAINTEXT", true
 		}
 		if !mapped {
-			return nil, v.problem(key, "add it to listener.security.protocol.map", "listener %s has no security protocol", l.Name)
+			return nil, v.problem(key, "add it to listener.security.protocol.map",
+				"listener %s has no security protocol", l.Name)
 		}
 		listeners[i].Protocol = protocol
 	}
@@ -217,7 +219,8 @@ func (v *Values) advertised(bound []Listener) ([]Listener, error) {
 	}
 	for _, l := range list {
 		if !slices.ContainsFunc(all, func(b Listener) bool { return b.Name == l.Name }) {
-			return nil, v.problem(key, "add it to listeners, or remove it from advertised.listeners", "listener %s is not bound", l.Name)
+			return nil, v.problem(key, "add it to listeners, or remove it from advertised.listeners",
+				"listener %s is not bound", l.Name)
 		}
 	}
 	result := make([]Listener, len(bound))
@@ -242,14 +245,16 @@ func (v *Values) advertisedHost(key string, l Listener) (string, error) {
 		return l.Host, nil
 	}
 	if l.Host != "" {
-		return "", v.problem(key, "set advertised.listeners to an address that clients can reach", "%s cannot be advertised", l.Host)
+		return "", v.problem(key, "set advertised.listeners to an address that clients can reach",
+			"%s cannot be advertised", l.Host)
 	}
 	name, err := v.hostname()
 	if err == nil && name == "" {
 		err = errors.New("the host name is empty")
 	}
 	if err != nil {
-		return "", v.problem(key, "set advertised.listeners", "no host is configured, and the host name is unavailable: %v", err)
+		return "", v.problem(key, "set advertised.listeners",
+			"no host is configured, and the host name is unavailable: %v", err)
 	}
 	return name, nil
 }
@@ -275,11 +280,12 @@ func defaultHostname() (string, error) {
 	return podName(string(hosts), name), nil
 }
 
-// podName returns the full name from the line "ADDRESS FULL SHORT", which the kubelet writes for a pod with a subdomain.
-// Without that line it returns short.
+// podName returns the full name from the line "ADDRESS FULL SHORT", which the kubelet writes for a pod with a
+// subdomain. Without that line it returns short.
 func podName(hosts, short string) string {
 	for line := range strings.Lines(hosts) {
-		if f := strings.Fields(line); len(f) > 2 && strings.HasPrefix(f[1], short+".") && strings.Contains(f[1], ".svc.") && slices.Contains(f[2:], short) {
+		if f := strings.Fields(line); len(f) > 2 && strings.HasPrefix(f[1], short+".") &&
+			strings.Contains(f[1], ".svc.") && slices.Contains(f[2:], short) {
 			return f[1]
 		}
 	}

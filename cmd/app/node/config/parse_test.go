@@ -19,7 +19,8 @@ func TestPropertiesAreReadAsJavaReadsThem(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{
-		"1 a=1", "2 b=2", "3 c=3", "4 d=4", "7 g=", "8 h=one,two", "10 i j=A\t\\", "11 k=v=w", "12 l=", "13 m=a=b", "14 n:o=1", "15 p=end",
+		"1 a=1", "2 b=2", "3 c=3", "4 d=4", "7 g=", "8 h=one,two",
+		"10 i j=A\t\\", "11 k=v=w", "12 l=", "13 m=a=b", "14 n:o=1", "15 p=end",
 	}
 	var lines []string
 	for _, s := range got {
@@ -43,7 +44,10 @@ func TestPropertiesAreRefused(t *testing.T) {
 func TestFlagsStandForKeys(t *testing.T) {
 	set := pflag.NewFlagSet("brokerd", pflag.ContinueOnError)
 	f := AddFlags(set, RoleBroker)
-	if err := set.Parse([]string{"--node-id", "3", "--data-dir", "/d", "--controllers", "a:1,b:2", "--set", "broker.rack = r1", "--set", "num.partitions=4"}); err != nil {
+	if err := set.Parse([]string{
+		"--node-id", "3", "--data-dir", "/d", "--controllers", "a:1,b:2",
+		"--set", "broker.rack = r1", "--set", "num.partitions=4",
+	}); err != nil {
 		t.Fatal(err)
 	}
 	in, err := f.Input()
@@ -55,7 +59,8 @@ func TestFlagsStandForKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b.NodeID != 3 || b.Rack != "r1" || b.Topic.NumPartitions != 4 || !slices.Equal(b.BootstrapServers, []string{"a:1", "b:2"}) {
+	if b.NodeID != 3 || b.Rack != "r1" || b.Topic.NumPartitions != 4 ||
+		!slices.Equal(b.BootstrapServers, []string{"a:1", "b:2"}) {
 		t.Errorf("got %+v", b)
 	}
 	if got := b.Values.Source("node.id").String(); got != "flag --node-id" {
@@ -130,7 +135,9 @@ func plainProperty(s string) string {
 
 // FuzzParseYAML checks that parsed settings survive a round trip through a flat YAML file.
 func FuzzParseYAML(f *testing.F) {
-	for _, text := range []string{"a: 1\n", "a: {b: [1, 2]}\nc.d: x", "---\n~\n", "a: &x 1\nb: *x", "? a\n: b", "{a: {a: {a: 1}}}", "a: |\n  text\n"} {
+	for _, text := range []string{
+		"a: 1\n", "a: {b: [1, 2]}\nc.d: x", "---\n~\n", "a: &x 1\nb: *x", "? a\n: b", "{a: {a: {a: 1}}}", "a: |\n  text\n",
+	} {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -44,8 +44,8 @@ func UnknownAfterPrefix(name string) bool {
 
 var separators = regexp.MustCompile(`[._-]+`)
 
-// FoldKey makes all spellings of a key equal. The name of an environment variable does not show which of its underscores
-// are dots, so SASL_SSL may arrive as sasl.ssl.
+// FoldKey makes all spellings of a key equal. The name of an environment variable does not show which of its
+// underscores are dots, so SASL_SSL may arrive as sasl.ssl.
 func FoldKey(name string) string { return separators.ReplaceAllString(strings.ToLower(name), ".") }
 
 // scopedEnv returns the key that the variable KAFKA_<name> sets, if that is a known key with a listener prefix.
@@ -68,7 +68,8 @@ func (v *Values) scopedName(name string) string {
 }
 
 // forListener returns the name under which the value of key for a scope is stored: the name with the listener prefix if
-// that is set, otherwise key. A scope is a listener such as "INTERNAL", or a listener and a mechanism: "INTERNAL.PLAIN".
+// that is set, otherwise key.
+// A scope is a listener such as "INTERNAL", or a listener and a mechanism: "INTERNAL.PLAIN".
 func (v *Values) forListener(scope, key string) string {
 	if name, set := v.scoped[FoldKey(ListenerPrefix+scope+"."+key)]; set {
 		return name
@@ -94,18 +95,21 @@ func (v *Values) checkAuthenticationScopes(listeners []Listener) error {
 	}
 	protocols, _ := ParseProtocols(v.text(mapKey)) // Load has validated the value
 	// A file that several nodes share can configure listeners that this one does not have.
-	names := slices.Concat(slices.Collect(maps.Keys(protocols)), v.list("controller.listener.names"), []string{v.controllerListener()})
+	names := slices.Concat(slices.Collect(maps.Keys(protocols)),
+		v.list("controller.listener.names"), []string{v.controllerListener()})
 	for _, l := range listeners {
 		names = append(names, l.Name)
 		if key := v.forListener(l.Name, mechanisms); protocols[l.Name] == "" && l.Name != l.Protocol && v.text(key) != "" {
-			return v.problem(key, "add "+l.Name+":SASL_SSL or "+l.Name+":PLAINTEXT to "+mapKey, "listener %s has no security protocol, and would default to PLAINTEXT", l.Name)
+			return v.problem(key, "add "+l.Name+":SASL_SSL or "+l.Name+":PLAINTEXT to "+mapKey,
+				"listener %s has no security protocol, and would default to PLAINTEXT", l.Name)
 		}
 	}
 	for _, scoped := range v.scopedKeys() {
 		for _, key := range []string{"ssl.client.auth", mechanisms} {
 			applies := func(listener string) bool { return v.forListener(listener, key) == scoped.Name }
 			if strings.HasSuffix(scoped.Name, "."+key) && !slices.ContainsFunc(names, applies) {
-				return v.problem(scoped.Name, "write "+ListenerPrefix+"NAME."+key+" with a name from listeners, or remove the key", "no such listener")
+				return v.problem(scoped.Name, "write "+ListenerPrefix+"NAME."+key+" with a name from listeners, or remove the key",
+					"no such listener")
 			}
 		}
 	}
@@ -122,7 +126,8 @@ func (v *Values) checkScopes() (warnings []string) {
 	for _, key := range v.scopedKeys() {
 		named := func(l Listener) bool { return strings.HasPrefix(FoldKey(key.Name), FoldKey(ListenerPrefix+l.Name+".")) }
 		if !slices.ContainsFunc(listeners, named) {
-			warnings = append(warnings, fmt.Sprintf("%s (%s) has no effect, because this process has no such listener", key.Name, v.Source(key.Name)))
+			warnings = append(warnings, fmt.Sprintf("%s (%s) has no effect, because this process has no such listener",
+				key.Name, v.Source(key.Name)))
 		}
 	}
 	return warnings

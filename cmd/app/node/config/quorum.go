@@ -115,7 +115,8 @@ func readQuorum(v *Values) (*Quorum, error) {
 	}
 	q.Tokens = Tokens{
 		SecretKey: v.text("delegation.token.secret.key"), MaxLifetime: v.millis("delegation.token.max.lifetime.ms"),
-		Expiry: v.millis("delegation.token.expiry.time.ms"), CheckInterval: v.millis("delegation.token.expiry.check.interval.ms"),
+		Expiry:        v.millis("delegation.token.expiry.time.ms"),
+		CheckInterval: v.millis("delegation.token.expiry.check.interval.ms"),
 	}
 	q.MutationWindows = int(v.int32("controller.quota.window.num"))
 	q.MutationWindow = time.Duration(v.int64("controller.quota.window.size.seconds")) * time.Second
@@ -150,7 +151,8 @@ func readArchive(v *Values) (Archive, error) {
 		RetentionAge:   v.millis("snapshot.archive.retention.ms"),
 	}
 	if a.RetentionCount == 0 {
-		return a, v.problem("snapshot.archive.retention.count", "set 1 or more, or -1 for all", "the archive must keep at least one file")
+		return a, v.problem("snapshot.archive.retention.count", "set 1 or more, or -1 for all",
+			"the archive must keep at least one file")
 	}
 	if dir := v.text("snapshot.archive.dir"); dir != "" {
 		path, err := filepath.Abs(dir)
@@ -173,7 +175,9 @@ func readQuorumListener(v *Values) (bound, advertised Listener, err error) {
 		all = slices.DeleteFunc(all, func(l Listener) bool { return !slices.Contains(names, l.Name) })
 	}
 	if len(all) != 1 {
-		return bound, advertised, v.problem("listeners", "configure one listener, or select one with controller.listener.names", "quorumd needs exactly one listener, found %d", len(all))
+		return bound, advertised, v.problem("listeners",
+			"configure one listener, or select one with controller.listener.names",
+			"quorumd needs exactly one listener, found %d", len(all))
 	}
 	result, err := v.advertised(all)
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 )
 
 func TestReferenceOfConfigKeys(t *testing.T) {
-	page := processKeys("Keys of both processes", RoleBoth) + processKeys("Keys of quorumd", RoleQuorum) + processKeys("Keys of brokerd", RoleBroker)
+	page := processKeys("Keys of both processes", RoleBoth) +
+		processKeys("Keys of quorumd", RoleQuorum) + processKeys("Keys of brokerd", RoleBroker)
 	pagetest.Check(t, "../../../../docs/reference/config.md", page+dynamicKeys()+foreignKeys())
 }
 
@@ -71,7 +72,8 @@ func dynamicKeys() string {
 }
 
 func foreignKeys() string {
-	page := "\n## Kafka keys that are refused\n\nA process does not start if one of these asks for a protection, unless `" + UnenforcedKey + "=accept` is set.\n"
+	page := "\n## Kafka keys that are refused\n\nA process does not start if one of these asks for a protection, unless `" +
+		UnenforcedKey + "=accept` is set.\n"
 	page += pagetest.Header("key", "in Skiff", "instead")
 	for _, p := range protections {
 		page += pagetest.Row(pagetest.Code(p.key), p.lacks, p.instead)

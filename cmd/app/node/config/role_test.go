@@ -12,7 +12,10 @@ import (
 
 // quorumFlags and brokerFlags return minimal valid configurations.
 func quorumFlags(more ...Setting) Input {
-	return Input{Flags: append([]Setting{flagged("node.id", "101"), flagged("log.dirs", "/data")}, more...), Hostname: func() (string, error) { return "here.example", nil }}
+	return Input{Flags: append([]Setting{flagged("node.id", "101"), flagged("log.dirs", "/data")}, more...),
+		Hostname: func() (string, error) {
+			return "here.example", nil
+		}}
 }
 
 func brokerFlags(more ...Setting) Input {
@@ -26,7 +29,8 @@ func TestDefaultsAreKafkasAndLoopback(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b.Listeners[0].Address() != "127.0.0.1:9092" || b.Advertised[0] != b.Listeners[0] || !slices.Equal(b.AdminListeners, []string{"127.0.0.1:9645"}) {
+	if b.Listeners[0].Address() != "127.0.0.1:9092" || b.Advertised[0] != b.Listeners[0] ||
+		!slices.Equal(b.AdminListeners, []string{"127.0.0.1:9645"}) {
 		t.Errorf("listeners %v, advertised %v, admin %v", b.Listeners, b.Advertised, b.AdminListeners)
 	}
 	if b.SessionTimeout != 2*time.Second || b.HeartbeatInterval != 0 || b.ReplicaLagMax != 30*time.Second {
@@ -39,7 +43,8 @@ func TestDefaultsAreKafkasAndLoopback(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if q.Listener.Address() != "127.0.0.1:9093" || !slices.Equal(q.AdminListeners, []string{"127.0.0.1:9644"}) || q.Multiplier != 1 {
+	if q.Listener.Address() != "127.0.0.1:9093" ||
+		!slices.Equal(q.AdminListeners, []string{"127.0.0.1:9644"}) || q.Multiplier != 1 {
 		t.Errorf("got %+v", q)
 	}
 }
@@ -69,14 +74,18 @@ func TestRetentionTakesTheFinestUnit(t *testing.T) {
 }
 
 func TestCompactionTakesKafkasKeys(t *testing.T) {
-	b, err := LoadBroker(brokerFlags(flagged("log.roll.hours", "2"), flagged("log.cleaner.io.max.bytes.per.second", "1.7976931348623157E308"), flagged("log.cleaner.min.cleanable.ratio", ".1")))
+	b, err := LoadBroker(brokerFlags(flagged("log.roll.hours", "2"), flagged("log.cleaner.io.max.bytes.per.second",
+		"1.7976931348623157E308"), flagged("log.cleaner.min.cleanable.ratio", ".1")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := b.Values.text("log.roll.ms"); got != "7200000" || b.CleanBytesPerSecond != 1<<62 || b.CleanInterval != 15*time.Second {
+	got := b.Values.text("log.roll.ms")
+	if got != "7200000" || b.CleanBytesPerSecond != 1<<62 || b.CleanInterval != 15*time.Second {
 		t.Errorf("segments close after %s ms, %d bytes a second, every %s", got, b.CleanBytesPerSecond, b.CleanInterval)
 	}
-	for key, value := range map[string]string{"log.cleaner.min.cleanable.ratio": "2", "log.cleanup.policy": "shred", "log.roll.hours": "0"} {
+	for key, value := range map[string]string{
+		"log.cleaner.min.cleanable.ratio": "2", "log.cleanup.policy": "shred", "log.roll.hours": "0",
+	} {
 		if _, err := LoadBroker(brokerFlags(flagged(key, value))); err == nil {
 			t.Errorf("%s=%s was accepted", key, value)
 		}
@@ -172,7 +181,8 @@ func TestSeveralListenersKeepTheirAddresses(t *testing.T) {
 	if len(b.Listeners) != 2 || b.InterBroker != "INTERNAL" || len(b.Advertised) != 2 {
 		t.Fatalf("listeners %v, inter broker %q, advertised %v", b.Listeners, b.InterBroker, b.Advertised)
 	}
-	if b.Advertised[0].String() != "INTERNAL://127.0.0.1:19092" || b.Advertised[1].String() != "EXTERNAL://example.org:443" {
+	if b.Advertised[0].String() != "INTERNAL://127.0.0.1:19092" ||
+		b.Advertised[1].String() != "EXTERNAL://example.org:443" {
 		t.Errorf("advertised %v is not in the order of the listeners", b.Advertised)
 	}
 }

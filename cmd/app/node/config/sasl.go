@@ -33,7 +33,8 @@ func (v *Values) readSASL(listener string, s *ListenerSecurity) error {
 	s.FailureDelay = v.millis("connection.failed.authentication.delay.ms")
 	s.SASLBytesMax = v.int32(v.forListener(listener, "sasl.server.max.receive.size"))
 	if len(s.SASL.Mechanisms) == 0 {
-		return v.problem(key, fix, "listener %s needs a mechanism, and Kafka's default GSSAPI (Kerberos) is not supported", listener)
+		return v.problem(key, fix,
+			"listener %s needs a mechanism, and Kafka's default GSSAPI (Kerberos) is not supported", listener)
 	}
 	for _, mechanism := range s.SASL.Mechanisms {
 		if sasl.LoginModule(mechanism) == "" {
@@ -47,7 +48,8 @@ func (v *Values) readSASL(listener string, s *ListenerSecurity) error {
 		switch mechanism {
 		case sasl.Plain:
 			if s.SASL.Passwords = jaas.Passwords(); len(s.SASL.Passwords) == 0 {
-				return exit.Usage(jaasExample(listener, mechanism, `user_alice="PASSWORD"`), "configuration: listener %s has no users for PLAIN; only the container image reads JAAS files", listener)
+				return exit.Usage(jaasExample(listener, mechanism, `user_alice="PASSWORD"`),
+					"configuration: listener %s has no users for PLAIN; only the container image reads JAAS files", listener)
 			}
 		case sasl.OAuthBearer:
 			if s.SASL.OAuth, err = v.oauth(listener, jaas); err != nil {
@@ -59,11 +61,12 @@ func (v *Values) readSASL(listener string, s *ListenerSecurity) error {
 }
 
 func jaasExample(listener, mechanism, options string) string {
-	return fmt.Sprintf("write %s=%s required %s;", ScopedKey(listener+"."+mechanism, JAASKey), sasl.LoginModule(mechanism), options)
+	return fmt.Sprintf("write %s=%s required %s;",
+		ScopedKey(listener+"."+mechanism, JAASKey), sasl.LoginModule(mechanism), options)
 }
 
-// jaas returns the JAAS configuration of a mechanism, or the zero value. As in Kafka, the key counts only with the names
-// of both the listener and the mechanism.
+// jaas returns the JAAS configuration of a mechanism, or the zero value. As in Kafka, the key counts only with the
+// names of both the listener and the mechanism.
 func (v *Values) jaas(listener, mechanism string) (sasl.JAAS, error) {
 	key := v.forListener(listener+"."+mechanism, JAASKey)
 	if key == JAASKey || v.text(key) == "" {
@@ -91,12 +94,15 @@ func (v *Values) oauth(listener string, jaas sasl.JAAS) (c sasl.OAuthConfig, err
 		ClockSkew:    time.Duration(v.int64(key("clock.skew.seconds"))) * time.Second,
 		SubjectClaim: v.text(key("sub.claim.name")),
 	}
-	if c.KeysURL, err = url.Parse(v.text(key("jwks.endpoint.url"))); err != nil || !slices.Contains([]string{"https", "http", "file"}, c.KeysURL.Scheme) {
-		return c, v.problem(key("jwks.endpoint.url"), "set it to the https:// or file:// URL of the identity provider's key set",
+	c.KeysURL, err = url.Parse(v.text(key("jwks.endpoint.url")))
+	if err != nil || !slices.Contains([]string{"https", "http", "file"}, c.KeysURL.Scheme) {
+		return c, v.problem(key("jwks.endpoint.url"),
+			"set it to the https:// or file:// URL of the identity provider's key set",
 			"listener %s needs signing keys for OAUTHBEARER, because unsigned tokens are not accepted", listener)
 	}
 	if len(c.Audiences) == 0 && c.Issuer == "" {
-		return c, v.problem(key("expected.audience"), "set it, or sasl.oauthbearer.expected.issuer, or both", "listener %s would accept tokens that were issued for other services", listener)
+		return c, v.problem(key("expected.audience"), "set it, or sasl.oauthbearer.expected.issuer, or both",
+			"listener %s would accept tokens that were issued for other services", listener)
 	}
 	// As in Kafka, the ssl.* options of the login module apply to the connection to the identity provider.
 	settings, err := tlsfiles.ParseConfig(func(key string) (string, bool) { value, ok := jaas.Options[key]; return value, ok })
@@ -125,7 +131,8 @@ func (v *Values) interBrokerLogin(listener string, server *sasl.Config) (kgosasl
 	}
 	login, err := jaas.Client(mechanism)
 	if err != nil {
-		return nil, exit.Usage(jaasExample(listener, mechanism, `username="broker" password="PASSWORD"`), "configuration: brokers cannot log in to listener %s: %v", listener, err)
+		return nil, exit.Usage(jaasExample(listener, mechanism, `username="broker" password="PASSWORD"`),
+			"configuration: brokers cannot log in to listener %s: %v", listener, err)
 	}
 	return login, nil
 }

@@ -9,7 +9,8 @@ import (
 
 // A secret is loaded, but appears neither in printed values nor in errors.
 func TestSecretsAreNotPrinted(t *testing.T) {
-	path := write(t, "server.properties", "node.id=1\nlog.dirs=/d\ncontroller.quorum.bootstrap.servers=a:1\ndelegation.token.secret.key=hush\n")
+	path := write(t, "server.properties",
+		"node.id=1\nlog.dirs=/d\ncontroller.quorum.bootstrap.servers=a:1\ndelegation.token.secret.key=hush\n")
 	q, err := LoadQuorum(fromFile(path))
 	if err != nil {
 		t.Fatal(err)
@@ -62,7 +63,8 @@ func TestSecretsAreReadFromFiles(t *testing.T) {
 			continue
 		}
 		warnings := strings.Join(q.Warnings, "\n")
-		if q.Tokens.SecretKey != "hush" || strings.Contains(warnings, key+".file") != c.warned || strings.Contains(warnings, "hush") {
+		if q.Tokens.SecretKey != "hush" || strings.Contains(warnings, key+".file") != c.warned ||
+			strings.Contains(warnings, "hush") {
 			t.Errorf("%s: key %q, warnings %q", name, q.Tokens.SecretKey, warnings)
 		}
 	}
@@ -79,7 +81,9 @@ func TestNamePattern(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]bool{"team-a": true, "x": true, "xx": false, "team-a1": false, "my-team-a": false, "team-a\nx": false} {
+	for name, want := range map[string]bool{
+		"team-a": true, "x": true, "xx": false, "team-a1": false, "my-team-a": false, "team-a\nx": false,
+	} {
 		if got := q.Policy.NamePattern.MatchString(name); got != want {
 			t.Errorf("%q matches: %t", name, got)
 		}

@@ -14,10 +14,11 @@ import (
 
 var (
 	storeType     = oneOf("PEM", "PKCS12", "JKS")
-	principalList = kind{want: "a list of Type:Name separated by semicolons, such as User:admin;User:CN=ops,O=Acme", ok: func(s string) bool {
-		_, err := principal.ParseSuperUsers(s)
-		return err == nil
-	}}
+	principalList = kind{want: "a list of Type:Name separated by semicolons, such as User:admin;User:CN=ops,O=Acme",
+		ok: func(s string) bool {
+			_, err := principal.ParseSuperUsers(s)
+			return err == nil
+		}}
 	denyList = kind{want: "a list of node names or users separated by semicolons, such as skiff://prod/broker/7;User:CN=alice", ok: func(s string) bool {
 		_, err := principal.ParseDenyList(s)
 		return err == nil
@@ -77,7 +78,8 @@ func (v *Values) controllerTLSMode() (string, error) {
 	case "SSL":
 		implied = "required"
 	case "SASL_PLAINTEXT", "SASL_SSL":
-		return "", v.problem(key, "write "+name+":SSL; `skiff pki create` makes the certificates", "the quorum port does not support SASL, because nodes authenticate with certificates")
+		return "", v.problem(key, "write "+name+":SSL; `skiff pki create` makes the certificates",
+			"the quorum port does not support SASL, because nodes authenticate with certificates")
 	}
 	return cmp.Or(v.word("controller.tls"), implied), nil
 }
@@ -90,7 +92,8 @@ func (n *Node) readControllerTLS(v *Values) error {
 		return err
 	}
 	if v.role == RoleQuorum && mode != "required" && v.text("tls.denied.peers") != "" {
-		return v.problem("tls.denied.peers", "set controller.tls=required, or remove the key", "the quorum port accepts plaintext, so a denied peer could connect without its certificate")
+		return v.problem("tls.denied.peers", "set controller.tls=required, or remove the key",
+			"the quorum port accepts plaintext, so a denied peer could connect without its certificate")
 	}
 	if mode == "" || mode == "off" {
 		return n.checkPlaintextQuorum(v)
@@ -118,7 +121,8 @@ func (n *Node) checkPlaintextQuorum(v *Values) error {
 	const fix = "set controller.tls=required, or controller.tls=off on a network that you trust"
 	for _, key := range []string{"node.identity", v.forListener(v.controllerListener(), "ssl.client.auth")} {
 		// Without a prefix, ssl.client.auth may be meant for a broker that shares the file.
-		if asks := v.word(key) == "certificate" || v.word(key) == "required"; asks && key != "ssl.client.auth" && n.PlaintextByDefault {
+		asks := v.word(key) == "certificate" || v.word(key) == "required"
+		if asks && key != "ssl.client.auth" && n.PlaintextByDefault {
 			return v.problem(key, fix, "the quorum port has no TLS, so it would serve peers without a certificate")
 		}
 	}

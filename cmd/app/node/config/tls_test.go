@@ -10,14 +10,16 @@ import (
 
 func quorumWithCertificate(settings ...Setting) Input {
 	in := quorumFlags()
-	in.Flags = slices.Concat(in.Flags, []Setting{flagged("tls.cert.file", "crt"), flagged("tls.key.file", "key"), flagged("tls.ca.file", "ca")}, settings)
+	in.Flags = slices.Concat(in.Flags,
+		[]Setting{flagged("tls.cert.file", "crt"), flagged("tls.key.file", "key"), flagged("tls.ca.file", "ca")}, settings)
 	return in
 }
 
 func TestControllerTLSDefaultsToTheProtocolMap(t *testing.T) {
 	ssl := flagged("listener.security.protocol.map", "CONTROLLER:SSL")
 	for want, settings := range map[string][]Setting{
-		"unset": nil, "off": {flagged(ssl.Key, "CONTROLLER:PLAINTEXT")}, "required": {ssl}, "accept": {ssl, flagged("controller.tls", "accept")},
+		"unset": nil, "off": {flagged(ssl.Key, "CONTROLLER:PLAINTEXT")},
+		"required": {ssl}, "accept": {ssl, flagged("controller.tls", "accept")},
 	} {
 		q, err := LoadQuorum(quorumWithCertificate(settings...))
 		got := "required"
@@ -41,7 +43,8 @@ func TestControllerTLSDefaultsToTheProtocolMap(t *testing.T) {
 
 func TestKeysWithAListenerPrefixTakePrecedence(t *testing.T) {
 	in := quorumWithCertificate(flagged("controller.tls", "required"), flagged("listeners", "MY_QUORUM://127.0.0.1:9093"),
-		flagged("listener.name.my_quorum.ssl.keystore.location", "from-flag"), flagged("listener.name.other.tls.ca.file", "other"))
+		flagged("listener.name.my_quorum.ssl.keystore.location",
+			"from-flag"), flagged("listener.name.other.tls.ca.file", "other"))
 	in.Env = []string{
 		"KAFKA_LISTENER_NAME_MY__QUORUM_SSL_KEYSTORE_LOCATION=from-env",
 		"KAFKA_LISTENER_NAME_MY_QUORUM_SSL_KEYSTORE_PASSWORD_FILE=" + write(t, "password", "hush\n"),
@@ -50,22 +53,27 @@ func TestKeysWithAListenerPrefixTakePrecedence(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c := q.ControllerTLS; c.Key.File != "from-flag" || c.Key.Password != "hush" || c.Chain.IsSet() || c.Trust.File != "ca" {
+	c := q.ControllerTLS
+	if c.Key.File != "from-flag" || c.Key.Password != "hush" || c.Chain.IsSet() || c.Trust.File != "ca" {
 		t.Errorf("got %+v", c)
 	}
 	if slices.ContainsFunc(q.Values.All(), func(v Value) bool { return v.Shown() == "hush" }) {
 		t.Error("the password is shown")
 	}
-	if warnings := strings.Join(q.Warnings, "\n"); strings.Count(warnings, "no such listener") != 1 || !strings.Contains(warnings, "listener.name.other.") {
+	warnings := strings.Join(q.Warnings, "\n")
+	if strings.Count(warnings, "no such listener") != 1 || !strings.Contains(warnings, "listener.name.other.") {
 		t.Errorf("want a warning about the unknown listener, got %q", warnings)
 	}
 }
 
 func TestProtectionOfAPlaintextQuorumPortIsNeverIgnoredSilently(t *testing.T) {
-	for _, setting := range []Setting{flagged("node.identity", "certificate"), flagged("listener.name.controller.ssl.client.auth", "required")} {
+	for _, setting := range []Setting{
+		flagged("node.identity", "certificate"), flagged("listener.name.controller.ssl.client.auth", "required"),
+	} {
 		_, err := LoadQuorum(quorumWithCertificate(setting))
 		refused(t, err, exit.CodeUsage, "the quorum port has no TLS")
-		q, err := LoadQuorum(quorumWithCertificate(setting, flagged("controller.tls", "off"), flagged("authorizer.class.name", standardAuthorizer)))
+		q, err := LoadQuorum(quorumWithCertificate(setting, flagged("controller.tls", "off"),
+			flagged("authorizer.class.name", standardAuthorizer)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -81,7 +89,8 @@ func TestDeniedPeersAreEnforcedOrRefused(t *testing.T) {
 		_, err := LoadQuorum(quorumWithCertificate(denied, flagged("controller.tls", mode)))
 		refused(t, err, exit.CodeUsage, "accepts plaintext")
 	}
-	if q, err := LoadQuorum(quorumWithCertificate(denied, flagged("controller.tls", "required"))); err != nil || len(q.ControllerTLS.Denied) != 1 {
+	if q, err := LoadQuorum(quorumWithCertificate(denied, flagged("controller.tls", "required"))); err != nil ||
+		len(q.ControllerTLS.Denied) != 1 {
 		t.Errorf("the list does not reach the quorum port: %v", err)
 	}
 }

@@ -29,14 +29,20 @@ const kafkaSecurity = "org.apache.kafka.common.security."
 
 var protections = []protection{
 	{key: "ssl.engine.factory.class", without: []string{"org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"}, lacks: "the class is not loaded"},
-	{key: "principal.builder.class", without: []string{"org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"}, lacks: "the class is not loaded, so users get other names", instead: "set ssl.principal.mapping.rules"},
-	{key: "sasl.server.callback.handler.class", lacks: "the class is not loaded, and Skiff's own checks apply", instead: "use SCRAM users or sasl.oauthbearer.jwks.endpoint.url", without: []string{
-		kafkaSecurity + "plain.internals.PlainServerCallbackHandler", kafkaSecurity + "scram.internals.ScramServerCallbackHandler",
-		kafkaSecurity + "oauthbearer.OAuthBearerValidatorCallbackHandler", kafkaSecurity + "oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
-	}},
-	{key: "sasl.oauthbearer.jwt.validator.class", lacks: "the class is not loaded, and Skiff's own checks apply", without: []string{
-		kafkaSecurity + "oauthbearer.DefaultJwtValidator", kafkaSecurity + "oauthbearer.BrokerJwtValidator",
-	}},
+	{key: "principal.builder.class", without: []string{
+		"org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
+	}, lacks: "the class is not loaded, so users get other names", instead: "set ssl.principal.mapping.rules"},
+	{key: "sasl.server.callback.handler.class", lacks: "the class is not loaded, and Skiff's own checks apply",
+		instead: "use SCRAM users or sasl.oauthbearer.jwks.endpoint.url", without: []string{
+			kafkaSecurity + "plain.internals.PlainServerCallbackHandler", kafkaSecurity +
+				"scram.internals.ScramServerCallbackHandler",
+			kafkaSecurity + "oauthbearer.OAuthBearerValidatorCallbackHandler", kafkaSecurity +
+				"oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+		}},
+	{key: "sasl.oauthbearer.jwt.validator.class",
+		lacks: "the class is not loaded, and Skiff's own checks apply", without: []string{
+			kafkaSecurity + "oauthbearer.DefaultJwtValidator", kafkaSecurity + "oauthbearer.BrokerJwtValidator",
+		}},
 	{key: "create.topic.policy.class.name", lacks: "the class is not loaded", instead: "set create.topic.policy.max.partitions and the other keys of create.topic.policy"},
 	{key: "alter.config.policy.class.name", lacks: "the class is not loaded, and clients may alter all configs"},
 	{key: "client.quota.callback.class", lacks: "the class is not loaded, so its quotas do not apply", instead: "use `skiff quota set`"},
@@ -69,7 +75,8 @@ func (l *layers) checkProtections(v *Values) error {
 	fix := ""
 	for _, s := range l.unused {
 		if UnknownAfterPrefix(s.Key) { // the value is not shown, because it may be a password
-			return exit.Usage("write "+ListenerPrefix+"NAME.KEY with a key from `skiff config print`; or write "+UnenforcedKey+"=accept to ignore it",
+			return exit.Usage("write "+ListenerPrefix+
+				"NAME.KEY with a key from `skiff config print`; or write "+UnenforcedKey+"=accept to ignore it",
 				"configuration: unknown key %q (%s)", s.Key, s.Source)
 		}
 		p, asks := asksFor(s)
@@ -84,7 +91,8 @@ func (l *layers) checkProtections(v *Values) error {
 	if asked == nil {
 		return nil
 	}
-	return exit.Usage(fix+"write "+UnenforcedKey+"=accept to start without this protection", "configuration: %s", strings.Join(asked, "; "))
+	return exit.Usage(fix+"write "+UnenforcedKey+"=accept to start without this protection", "configuration: %s",
+		strings.Join(asked, "; "))
 }
 
 // UnenforcedKeys returns the Kafka keys that ask for a protection that Skiff lacks.

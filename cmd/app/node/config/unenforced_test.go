@@ -25,7 +25,8 @@ func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 			in := brokerFlags()
 			in.File, in.FileGiven = path, true
 			_, err := LoadBroker(in)
-			if fix := refused(t, err, exit.CodeUsage, key, value, "has no effect in Skiff"); !strings.Contains(fix, "unenforced.security=accept") {
+			fix := refused(t, err, exit.CodeUsage, key, value, "has no effect in Skiff")
+			if !strings.Contains(fix, "unenforced.security=accept") {
 				t.Errorf("the fix is %q", fix)
 			}
 			in.Flags = append(in.Flags, flagged("unenforced.security", "accept"))
@@ -43,7 +44,8 @@ func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 
 // Security keys are accepted if their effective value turns the protection off.
 func TestKeysThatAskForNoProtectionAreIgnored(t *testing.T) {
-	path := write(t, "server.properties", "authorizer.class.name=\nssl.client.auth=none\nsecurity.inter.broker.protocol=PLAINTEXT\nprincipal.builder.class=a\n")
+	path := write(t, "server.properties",
+		"authorizer.class.name=\nssl.client.auth=none\nsecurity.inter.broker.protocol=PLAINTEXT\nprincipal.builder.class=a\n")
 	in := brokerFlags(flagged("principal.builder.class", ""))
 	in.File, in.FileGiven = path, true
 	if _, err := LoadBroker(in); err != nil {

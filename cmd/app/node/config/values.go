@@ -110,5 +110,6 @@ func (v *Values) duration(key string, unit time.Duration) time.Duration {
 // problem returns a usage error that includes the key's value and source.
 func (v *Values) problem(key, fix, format string, args ...any) error {
 	value := v.get(key)
-	return exit.Usage(fix, "configuration: %s = %q (%s): %s", key, value.Shown(), value.Source, fmt.Sprintf(format, args...))
+	return exit.Usage(fix, "configuration: %s = %q (%s): %s",
+		key, value.Shown(), value.Source, fmt.Sprintf(format, args...))
 }

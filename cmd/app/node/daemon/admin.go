@@ -134,7 +134,8 @@ func ServeAll(listeners []net.Listener, admin Admin, logger hclog.Logger) (stop 
 // NewRegistry returns a registry with the metrics of the Go runtime, of the process and of its build.
 func NewRegistry() *prometheus.Registry {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), buildMetric())
+	registry.MustRegister(collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), buildMetric())
 	return registry
 }
 

@@ -59,7 +59,8 @@ func (a AdminAccess) guard(bound net.Addr, next http.Handler) http.Handler {
 			http.Error(w, "the Host header must be localhost or an IP address", http.StatusForbidden)
 			return
 		case open && !onLoopback && path == configPath:
-			http.Error(w, "this page needs admin.tls, admin.token or an address on loopback in admin.listeners", http.StatusForbidden)
+			http.Error(w, "this page needs admin.tls, admin.token or an address on loopback in admin.listeners",
+				http.StatusForbidden)
 			return
 		case open || a.hasToken(r):
 		case r.TLS != nil && len(r.TLS.VerifiedChains) > 0:
@@ -69,7 +70,8 @@ func (a AdminAccess) guard(bound net.Addr, next http.Handler) http.Handler {
 			}
 		default:
 			w.Header().Set("WWW-Authenticate", "Bearer")
-			http.Error(w, "this page needs a client certificate (admin.tls) or a bearer token (admin.token)", http.StatusUnauthorized)
+			http.Error(w, "this page needs a client certificate (admin.tls) or a bearer token (admin.token)",
+				http.StatusUnauthorized)
 			return
 		}
 		if strings.HasPrefix(r.URL.Path, profilePath) {
@@ -82,12 +84,13 @@ func (a AdminAccess) guard(bound net.Addr, next http.Handler) http.Handler {
 	})
 }
 
-// authorize checks a client with a verified certificate. The pages show the names and the traffic of all topics, so with
-// an authorizer they need Describe on the cluster. Nodes may read them, because they have all metadata anyway.
+// authorize checks a client with a verified certificate. The pages show the names and the traffic of all topics, so
+// with an authorizer they need Describe on the cluster. Nodes may read them, because they have all metadata anyway.
 func (a AdminAccess) authorize(r *http.Request) error {
 	peer, err := a.holder(r)
 	cluster := a.TLS.NodePolicy().Cluster
-	if err != nil || a.checker == nil || slices.ContainsFunc(peer.Nodes, func(n principal.Node) bool { return n.Cluster == cluster }) {
+	if err != nil || a.checker == nil ||
+		slices.ContainsFunc(peer.Nodes, func(n principal.Node) bool { return n.Cluster == cluster }) {
 		return err
 	}
 	var img *fsm.Image
@@ -95,7 +98,8 @@ func (a AdminAccess) authorize(r *http.Request) error {
 		img = a.Image()
 	}
 	address, _ := netip.ParseAddrPort(r.RemoteAddr) // zero on a test network
-	rights := a.checker.RightsAt(img, authorizer.Client{Principal: peer.Principal.String(), Address: address.Addr().Unmap()}, "AdminPage")
+	rights := a.checker.RightsAt(img,
+		authorizer.Client{Principal: peer.Principal.String(), Address: address.Addr().Unmap()}, "AdminPage")
 	operation, flag := authorizer.Describe, "describe"
 	if r.URL.Path == configPath {
 		operation, flag = authorizer.DescribeConfigs, "describe-configs"
@@ -150,8 +154,8 @@ func serveProfile(w http.ResponseWriter, r *http.Request) {
 	pprof.Index(w, r)
 }
 
-// authorizeProfile checks that a client which may read the metrics is also a super user. A profile slows the process down
-// and shows its internals, so admin.token and Describe on the cluster are not enough.
+// authorizeProfile checks that a client which may read the metrics is also a super user. A profile slows the process
+// down and shows its internals, so admin.token and Describe on the cluster are not enough.
 //
 // Without an authorizer and super users, every client has all rights. A listener on loopback then needs no certificate.
 func (a AdminAccess) authorizeProfile(r *http.Request, onLoopback bool) error {

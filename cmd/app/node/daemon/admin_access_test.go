@@ -26,7 +26,8 @@ func TestAdminPagesNeedCredentialsAndHealthChecksDoNot(t *testing.T) {
 	ca := pkitest.New(t)
 	files := ca.Write(t.TempDir(), ca.Issue(pki.Broker(1, "127.0.0.1")))
 	store, err := OpenTLS(tlsfiles.Config{
-		Key: tlsfiles.Source{File: files.Key}, Chain: tlsfiles.Source{File: files.Cert}, Trust: tlsfiles.Source{File: files.CA}, ClientAuth: tls.VerifyClientCertIfGiven,
+		Key: tlsfiles.Source{File: files.Key}, Chain: tlsfiles.Source{File: files.Cert},
+		Trust: tlsfiles.Source{File: files.CA}, ClientAuth: tls.VerifyClientCertIfGiven,
 	}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +75,8 @@ func TestConfigIsNotServedToOtherMachinesWithoutCredentials(t *testing.T) {
 	for ip, want := range map[string]int{"127.0.0.1": http.StatusOK, "0.0.0.0": http.StatusForbidden} {
 		response := httptest.NewRecorder()
 		guarded := AdminAccess{}.guard(&net.TCPAddr{IP: net.ParseIP(ip)}, Admin{}.Handler())
-		if guarded.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "http://localhost/config", nil)); response.Code != want {
+		if guarded.ServeHTTP(response,
+			httptest.NewRequest(http.MethodGet, "http://localhost/config", nil)); response.Code != want {
 			t.Errorf("a listener on %s responds with %d, want %d", ip, response.Code, want)
 		}
 	}

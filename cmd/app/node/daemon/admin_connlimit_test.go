@@ -15,7 +15,8 @@ import (
 // The server stays responsive with 1,000 connections that send nothing, send half a request, or never read.
 func TestAFloodLeavesTheAdminPortToOthers(t *testing.T) {
 	registry := prometheus.NewRegistry()
-	large := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "large", Help: "More than the buffers of a socket hold."}, []string{"l"})
+	large := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "large", Help: "More than the buffers of a socket hold."},
+		[]string{"l"})
 	for i := range 40 {
 		large.WithLabelValues(fmt.Sprint(i, strings.Repeat("x", 100_000))).Set(1)
 	}

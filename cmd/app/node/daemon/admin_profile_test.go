@@ -34,7 +34,8 @@ func TestProfilesNeedASuperUser(t *testing.T) {
 	ca := pkitest.New(t)
 	files := ca.Write(t.TempDir(), ca.Issue(pki.Broker(1, "127.0.0.1")))
 	withTLS := config.AdminAccess{Token: "right", TLS: &tlsfiles.Config{
-		Key: tlsfiles.Source{File: files.Key}, Chain: tlsfiles.Source{File: files.Cert}, Trust: tlsfiles.Source{File: files.CA}, ClientAuth: tls.VerifyClientCertIfGiven,
+		Key: tlsfiles.Source{File: files.Key}, Chain: tlsfiles.Source{File: files.Cert},
+		Trust: tlsfiles.Source{File: files.CA}, ClientAuth: tls.VerifyClientCertIfGiven,
 	}}
 	start := func(node config.Node) string { return serveNode(t, node) }
 	admins := access.Settings{SuperUsers: []string{"User:CN=admin"}}
@@ -72,7 +73,9 @@ func TestProfilesNeedASuperUser(t *testing.T) {
 		if c.user != "" {
 			pair = ca.Issue(pki.Client(c.user))
 		}
-		response, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: ca.ClientConfig(pair), DisableKeepAlives: true}}).Do(request)
+		response, err := (&http.Client{
+			Transport: &http.Transport{TLSClientConfig: ca.ClientConfig(pair), DisableKeepAlives: true},
+		}).Do(request)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +87,8 @@ func TestProfilesNeedASuperUser(t *testing.T) {
 
 func TestAnOpenPortBeyondLoopbackServesNoProfiles(t *testing.T) {
 	exposed := httptest.NewRecorder()
-	AdminAccess{}.guard(&net.TCPAddr{IP: net.IPv4zero}, Admin{}.Handler()).ServeHTTP(exposed, httptest.NewRequest(http.MethodGet, profilePath+"heap", nil))
+	AdminAccess{}.guard(&net.TCPAddr{IP: net.IPv4zero}, Admin{}.Handler()).ServeHTTP(exposed,
+		httptest.NewRequest(http.MethodGet, profilePath+"heap", nil))
 	if exposed.Code != http.StatusForbidden {
 		t.Errorf("got %d, want 403", exposed.Code)
 	}

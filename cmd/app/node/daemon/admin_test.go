@@ -59,7 +59,8 @@ func TestReadyzReportsTheReason(t *testing.T) {
 	if code, body := get(t, url+"/livez"); code != http.StatusOK || body != "ok\n" {
 		t.Errorf("live while not ready: %d %q", code, body)
 	}
-	if _, body := get(t, url+"/readyz?verbose"); body != "[+]store ok\n[-]leader failed: none known\nwaiting for a leader\n" {
+	if _, body := get(t,
+		url+"/readyz?verbose"); body != "[+]store ok\n[-]leader failed: none known\nwaiting for a leader\n" {
 		t.Errorf("verbose: %q", body)
 	}
 	ready = true

@@ -117,7 +117,8 @@ func (p platform) volatile(dir string) string {
 		f := strings.Fields(line)
 		separator := slices.Index(f, "-")
 		// The longest mount point counts. Of two equal ones, the later hides the earlier.
-		if separator > 4 && separator+1 < len(f) && len(f[4]) >= len(point) && strings.HasPrefix(dir+"/", strings.TrimSuffix(f[4], "/")+"/") {
+		if separator > 4 && separator+1 < len(f) && len(f[4]) >= len(point) &&
+			strings.HasPrefix(dir+"/", strings.TrimSuffix(f[4], "/")+"/") {
 			source, point, kind = f[3], f[4], f[separator+1]
 		}
 	}

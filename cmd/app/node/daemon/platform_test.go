@@ -24,7 +24,8 @@ malformed -
 		{"c1", "/run/disk/quorum", "quorum-service", ""},
 	} {
 		p := platform{mountinfo: mountinfo, pod: c.pod}
-		got := strings.Join(p.warnings([]string{c.dir}, []config.Listener{{Name: "CONTROLLER", Host: c.host, Port: 9093}}), "\n")
+		got := strings.Join(p.warnings([]string{c.dir},
+			[]config.Listener{{Name: "CONTROLLER", Host: c.host, Port: 9093}}), "\n")
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%+v: got %q", c, got)
 		}

@@ -82,7 +82,9 @@ func TestReferenceOfMetrics(t *testing.T) {
 // An alert on a misspelled metric never fires.
 func TestAlertsAndQueriesUseExistingMetrics(t *testing.T) {
 	var text string
-	for _, path := range []string{metricsPage, "../../../../docs/operate/monitoring.md", "../../../../packaging/helm/skiff/files/alerts.yml"} {
+	for _, path := range []string{
+		metricsPage, "../../../../docs/operate/monitoring.md", "../../../../packaging/helm/skiff/files/alerts.yml",
+	} {
 		b, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)

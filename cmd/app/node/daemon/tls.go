@@ -22,8 +22,8 @@ import (
 
 // OpenTLS loads the certificates of a listener. The error is a [*exit.Error].
 //
-// A node starts with an expired certificate that only clients see, because its replication and its other listeners still
-// work. Without a logger, as in `skiff config check`, that is an error.
+// A node starts with an expired certificate that only clients see, because its replication and its other listeners
+// still work. Without a logger, as in `skiff config check`, that is an error.
 func OpenTLS(settings tlsfiles.Config, logger hclog.Logger) (*tlsfiles.Store, error) {
 	settings.OpensExpired = logger != nil && !settings.BetweenNodes
 	store, err := tlsfiles.Open(settings, logger)
@@ -54,8 +54,8 @@ func WatchTLS(stores tlsfiles.Set) (stop func()) {
 	}
 }
 
-// OpenControllerTLS loads the certificates for the quorum port, and checks that they belong to this node. It returns nil
-// if controller.tls is off. logger may be nil.
+// OpenControllerTLS loads the certificates for the quorum port, and checks that they belong to this node. It returns
+// nil if controller.tls is off. logger may be nil.
 func OpenControllerTLS(node config.Node, role principal.Role, logger hclog.Logger) (*tlsfiles.Store, error) {
 	if node.ControllerTLS == nil {
 		return nil, nil
@@ -79,7 +79,8 @@ func CheckExposure(cfg *config.Quorum) (warnings []string, err error) {
 	}
 	problem := fmt.Sprintf("the quorum port %s has no TLS, so every host that reaches it can read all credentials and control the cluster", cfg.Listener.Address())
 	const fix = "make certificates with `skiff pki create` (docs/operate/security.md)"
-	if _, err := os.Stat(filepath.Join(cfg.DataDir, identity.MetaFile)); cfg.PlaintextByDefault && errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(cfg.DataDir, identity.MetaFile)); cfg.PlaintextByDefault &&
+		errors.Is(err, fs.ErrNotExist) {
 		return nil, exit.Usage(fix+", or set controller.tls=off on a network that you trust", "%s", problem)
 	}
 	return []string{problem + "; restrict it with a firewall, or " + fix}, nil

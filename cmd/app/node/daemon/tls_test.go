@@ -30,7 +30,9 @@ func TestANewQuorumIsNotExposedByDefault(t *testing.T) {
 		"controller.tls=off": {dir: t.TempDir(), explicit: true, warned: true},
 		"upgrade":            {dir: used, warned: true},
 	} {
-		warnings, err := CheckExposure(&config.Quorum{Node: config.Node{PlaintextByDefault: !c.explicit}, Listener: config.Listener{Host: c.host}, DataDir: c.dir})
+		warnings, err := CheckExposure(&config.Quorum{
+			Node: config.Node{PlaintextByDefault: !c.explicit}, Listener: config.Listener{Host: c.host}, DataDir: c.dir,
+		})
 		if (err != nil) != c.refused || (warnings != nil) != c.warned {
 			t.Errorf("%s: warnings %q, error %v", name, warnings, err)
 		}
@@ -50,7 +52,10 @@ func TestANodeDoesNotStartWithAnotherNodesCertificate(t *testing.T) {
 func TestANodeStartsWithAnExpiredCertificateForClients(t *testing.T) {
 	ca, dir := pkitest.New(t), t.TempDir()
 	files := ca.Write(dir, ca.Issue(pki.Broker(1, "b1"), pkitest.Expired))
-	settings := tlsfiles.Config{Key: tlsfiles.Source{File: files.Key}, Chain: tlsfiles.Source{File: files.Cert}, Trust: tlsfiles.Source{File: files.CA}}
+	settings := tlsfiles.Config{
+		Key: tlsfiles.Source{File: files.Key}, Chain: tlsfiles.Source{File: files.Cert},
+		Trust: tlsfiles.Source{File: files.CA},
+	}
 	var log strings.Builder
 	logger := hclog.New(&hclog.LoggerOptions{Output: &log})
 	store, err := OpenTLS(settings, logger)

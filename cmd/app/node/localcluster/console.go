@@ -43,7 +43,8 @@ func (o Options) listenConsole(state State) (*net.TCPListener, error) {
 		listener, err = listen(port)
 	}
 	if err != nil {
-		return nil, exit.Failed("choose another --console-port, or pass --no-console", "console: %v; nothing was started", err)
+		return nil, exit.Failed("choose another --console-port, or pass --no-console",
+			"console: %v; nothing was started", err)
 	}
 	return listener, nil
 }
@@ -57,7 +58,8 @@ func (c *cluster) startConsole(ctx context.Context, listener *net.TCPListener) (
 	go func() {
 		defer close(done)
 		if err := c.runConsole(ctx, listener); ctx.Err() == nil {
-			c.report("the console has stopped: %v; start another with `skiff console --data %s`", cmp.Or(err, errors.New("exit status 0")), advice.ShellQuote(c.where.dir))
+			c.report("the console has stopped: %v; start another with `skiff console --data %s`",
+				cmp.Or(err, errors.New("exit status 0")), advice.ShellQuote(c.where.dir))
 		}
 	}()
 	return func() {
@@ -77,7 +79,8 @@ func (c *cluster) runConsole(ctx context.Context, listener *net.TCPListener) err
 	if c.state.Secure { // the console has the super user's certificate, and every user of the machine can reach its port
 		cmd.Args = append(cmd.Args, "--auth-sasl", "SCRAM-SHA-512")
 	}
-	cmd.Env = append(ChildEnvironment(os.Environ()), "SKIFF_DATA="+os.Getenv("SKIFF_DATA"), "SKIFF_SCHEMA_REGISTRY="+os.Getenv("SKIFF_SCHEMA_REGISTRY"))
+	cmd.Env = append(ChildEnvironment(os.Environ()), "SKIFF_DATA="+os.Getenv("SKIFF_DATA"),
+		"SKIFF_SCHEMA_REGISTRY="+os.Getenv("SKIFF_SCHEMA_REGISTRY"))
 	cmd.Stderr, cmd.ExtraFiles = c.options.Stderr, []*os.File{socket}
 	err = c.launch.children.Start(cmd)
 	if _ = socket.Close(); err != nil {
@@ -87,8 +90,8 @@ func (c *cluster) runConsole(ctx context.Context, listener *net.TCPListener) err
 	return cmd.Wait()
 }
 
-// MarkForOOMKiller makes Linux kill a process first when memory runs out. It would otherwise choose the largest, which is
-// usually a broker.
+// MarkForOOMKiller makes Linux kill a process first when memory runs out. It would otherwise choose the largest, which
+// is usually a broker.
 func MarkForOOMKiller(p *os.Process) {
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", p.Pid), []byte("1000"), 0o600) // other systems lack the file
 }

@@ -89,8 +89,8 @@ func exitCode(err error) int {
 
 // Starter starts processes that do not outlive this one.
 //
-// On Linux the kernel kills a child when its parent thread exits (Pdeathsig). The Go runtime can terminate threads, so a Starter
-// starts all children from one locked thread. On other systems children survive a crash of this process.
+// On Linux the kernel kills a child when its parent thread exits (Pdeathsig). The Go runtime can terminate threads, so
+// a Starter starts all children from one locked thread. On other systems children survive a crash of this process.
 // Children have their own process groups, so Ctrl-C reaches only this process, which can then stop them in order.
 type Starter struct {
 	requests chan startRequest

@@ -204,7 +204,8 @@ func freePorts(list []Spec) (err error) {
 	return nil
 }
 
-// checkPorts finds port conflicts before any node starts. An existing cluster refuses another --port, so its advice differs.
+// checkPorts finds port conflicts before any node starts.
+// An existing cluster refuses another --port, so its advice differs.
 func checkPorts(list []Spec, exists bool) error {
 	otherPorts := "choose other ports with --port (0 picks free ones)"
 	if exists {
@@ -229,5 +230,6 @@ func checkPorts(list []Spec, exists bool) error {
 	if taken == nil {
 		return nil
 	}
-	return exit.Failed("stop the process that uses them, or "+otherPorts, "ports in use: %s; nothing was started", strings.Join(taken, ", "))
+	return exit.Failed("stop the process that uses them, or "+otherPorts, "ports in use: %s; nothing was started",
+		strings.Join(taken, ", "))
 }

@@ -98,7 +98,8 @@ func TestRacksAreChecked(t *testing.T) {
 		racks []string
 		ok    bool
 	}{
-		{nil, true}, {[]string{"a"}, true}, {[]string{"a", "rack \\ b"}, true}, {[]string{"a", ""}, false}, {[]string{" a"}, false}, {[]string{"a\nb"}, false},
+		{nil, true}, {[]string{"a"}, true}, {[]string{"a", "rack \\ b"}, true},
+		{[]string{"a", ""}, false}, {[]string{" a"}, false}, {[]string{"a\nb"}, false},
 		{[]string{"a", "b", "a"}, false},
 	} {
 		if err := checkRacks(c.racks); (err == nil) != c.ok {
@@ -112,7 +113,8 @@ func TestSizesAreChecked(t *testing.T) {
 		controllers, brokers, base int
 		ok                         bool
 	}{
-		{1, 0, 9092, true}, {7, 100, 9092, true}, {3, 3, 0, true}, {0, 3, 9092, false}, {8, 3, 9092, false}, {3, 101, 9092, false},
+		{1, 0, 9092, true}, {7, 100, 9092, true}, {3, 3, 0, true},
+		{0, 3, 9092, false}, {8, 3, 9092, false}, {3, 101, 9092, false},
 		{3, -1, 9092, false}, {3, 3, 80, false}, {3, 3, 65_000, false},
 	} {
 		if err := checkSizes(c.controllers, c.brokers, c.base); (err == nil) != c.ok {

@@ -18,7 +18,8 @@ func acquireLock(path string) (*os.File, error) {
 	f, err := disk.Lock(path)
 	if errors.Is(err, disk.ErrLocked) {
 		holder, _ := disk.ReadFile(path, 32) // best effort: only used in the error message
-		return nil, exit.Failed("stop it first, or choose another --data", "skiff up already runs this cluster (pid %s, lock %s)", strings.TrimSpace(string(holder)), path)
+		return nil, exit.Failed("stop it first, or choose another --data",
+			"skiff up already runs this cluster (pid %s, lock %s)", strings.TrimSpace(string(holder)), path)
 	}
 	if err != nil {
 		return nil, exit.Failed("choose a writable directory with --data", "%v", err)

@@ -77,7 +77,8 @@ func (w *network) heal(name string) error {
 
 func (w *network) change(name string, unplugged bool, how func() error) error {
 	if w == nil {
-		return exit.Failed("start a new cluster with skiff up --network-namespaces", "the nodes of this cluster share one network")
+		return exit.Failed("start a new cluster with skiff up --network-namespaces",
+			"the nodes of this cluster share one network")
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

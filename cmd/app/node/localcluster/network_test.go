@@ -41,7 +41,10 @@ func TestIsolatedNodeIsUnreachable(t *testing.T) {
 	if n := r.do("b1", Heal); n.Isolated {
 		t.Errorf("heal: %+v", n)
 	}
-	eventually(t, "it is reached again", func() bool { pid, err := probePID(before.Nodes[1]); return err == nil && pid == r.node("b1").PID })
+	eventually(t, "it is reached again", func() bool {
+		pid, err := probePID(before.Nodes[1])
+		return err == nil && pid == r.node("b1").PID
+	})
 	r.stop()
 
 	o.Controllers, o.Brokers, o.Port, o.Namespaces = Unset, Unset, Unset, false

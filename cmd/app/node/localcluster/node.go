@@ -137,7 +137,8 @@ func (n *node) do(ctx context.Context, verb string, force bool) error {
 	case err := <-c.done:
 		return err
 	case <-ctx.Done():
-		return exit.Failed("the command continues in the background; check with `skiff node list`", "%s %s: %v", verb, n.spec.Name, ctx.Err())
+		return exit.Failed("the command continues in the background; check with `skiff node list`", "%s %s: %v",
+			verb, n.spec.Name, ctx.Err())
 	}
 }
 
@@ -188,8 +189,8 @@ func (n *node) signal(s syscall.Signal, state string) error {
 	return nil
 }
 
-// pause sends SIGSTOP and waits until it takes effect. The kernel hands the signal to one thread. Until that thread gets
-// a CPU, the others can still respond to requests.
+// pause sends SIGSTOP and waits until it takes effect. The kernel hands the signal to one thread. Until that thread
+// gets a CPU, the others can still respond to requests.
 func (n *node) pause() error {
 	if err := n.signal(syscall.SIGSTOP, Paused); err != nil {
 		return err
@@ -215,10 +216,12 @@ func (n *node) kill(force bool) error {
 	if !force && n.state != Paused {
 		answered, err := n.probe(n.spec)
 		if err != nil {
-			return exit.Failed("skiff node kill --force "+n.spec.Name, "cannot verify the process of %s (pid %d): %v", n.spec.Name, pid, err)
+			return exit.Failed("skiff node kill --force "+n.spec.Name, "cannot verify the process of %s (pid %d): %v",
+				n.spec.Name, pid, err)
 		}
 		if answered != pid {
-			return exit.Failed("check which process uses the port, then run skiff node kill --force "+n.spec.Name, "%s is pid %d, but %s belongs to pid %d", n.spec.Name, pid, n.spec.Admin(), answered)
+			return exit.Failed("check which process uses the port, then run skiff node kill --force "+n.spec.Name,
+				"%s is pid %d, but %s belongs to pid %d", n.spec.Name, pid, n.spec.Admin(), answered)
 		}
 	}
 	n.wanted = false
@@ -283,11 +286,13 @@ func (n *node) onExit(err error) {
 		n.report("%s refused to start and stays down: %s", n.spec.Name, lastLogLine(n.where.log(n.spec.Name)))
 	default:
 		n.state = Failed
-		n.report("%s exited (%s) and stays down until `skiff node restart %s`: %s", n.spec.Name, n.lastExit, n.spec.Name, lastLogLine(n.where.log(n.spec.Name)))
+		n.report("%s exited (%s) and stays down until `skiff node restart %s`: %s",
+			n.spec.Name, n.lastExit, n.spec.Name, lastLogLine(n.where.log(n.spec.Name)))
 	}
 }
 
-// maybeScheduleRestart schedules a restart and reports whether it did. It gives up after restartsMax consecutive failures.
+// maybeScheduleRestart schedules a restart and reports whether it did.
+// It gives up after restartsMax consecutive failures.
 func (n *node) maybeScheduleRestart(lived time.Duration) bool {
 	if lived >= healthyAfter {
 		n.failuresInRow = 0

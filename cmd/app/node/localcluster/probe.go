@@ -100,7 +100,8 @@ func poll(ctx context.Context, admin string, check func() error) error {
 	}
 }
 
-// pollDelay is a tenth of the time since start, within limits. A fast node is noticed at once, and a slow one is polled rarely.
+// pollDelay is a tenth of the time since start, within limits.
+// A fast node is noticed at once, and a slow one is polled rarely.
 func pollDelay(start time.Time) time.Duration {
 	return min(max(time.Since(start)/10, 5*time.Millisecond), 5*probeInterval)
 }

@@ -55,7 +55,8 @@ type Node struct {
 
 func (c *cluster) describe(n *node) Node {
 	return Node{
-		Name: n.spec.Name, Role: n.spec.Role, ID: n.spec.ID, Rack: n.spec.Rack, View: *n.view.Load(), Isolated: c.network.isolated(n.spec.Name), Addresses: n.spec.listeners(),
+		Name: n.spec.Name, Role: n.spec.Role, ID: n.spec.ID, Rack: n.spec.Rack, View: *n.view.Load(),
+		Isolated: c.network.isolated(n.spec.Name), Addresses: n.spec.listeners(),
 		Admin: n.spec.Admin(), Data: c.where.data(n.spec.Name), Log: c.where.log(n.spec.Name),
 	}
 }
@@ -92,7 +93,8 @@ func (c *cluster) announce() error {
 		if c.state.Secure {
 			Secrets(c.where.dir).printUsage(c.options.Stdout, brokers[0])
 		}
-		fmt.Fprintf(c.options.Stdout, "\nready: bootstrap server %s, data %s, Ctrl-C stops the cluster\n", brokers[0].Address(), c.where.dir)
+		fmt.Fprintf(c.options.Stdout, "\nready: bootstrap server %s, data %s, Ctrl-C stops the cluster\n",
+			brokers[0].Address(), c.where.dir)
 	}
 	c.printConsole()
 	return nil

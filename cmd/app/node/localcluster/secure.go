@@ -100,16 +100,20 @@ func (s Secrets) properties(n Spec) []string {
 		"super.users=User:CN=admin;User:admin",
 	)
 	if n.Role == Broker {
-		lines = append(lines, "inter.broker.listener.name=INTERNAL", "listener.name.internal.ssl.client.auth=required", "sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256")
+		lines = append(lines, "inter.broker.listener.name=INTERNAL",
+			"listener.name.internal.ssl.client.auth=required", "sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256")
 	}
 	return lines
 }
 
 // printUsage prints commands that connect to a broker.
 func (s Secrets) printUsage(w io.Writer, broker Spec) {
-	fmt.Fprintf(w, "\nTLS, SASL and ACLs are on. To connect as the super user admin:\n  kcat -F %s -b %s -L\n", advice.ShellQuote(s.KcatConfig()), broker.Address())
-	fmt.Fprintf(w, "  kafka-topics.sh --command-config %s --bootstrap-server %s --list\n", advice.ShellQuote(s.PasswordConfig()), broker.Address())
-	fmt.Fprintf(w, "  skiff topic list --data %s\nClients with a certificate use %s.\n", advice.ShellQuote(string(s)), broker.TLSAddress())
+	fmt.Fprintf(w, "\nTLS, SASL and ACLs are on. To connect as the super user admin:\n  kcat -F %s -b %s -L\n",
+		advice.ShellQuote(s.KcatConfig()), broker.Address())
+	fmt.Fprintf(w, "  kafka-topics.sh --command-config %s --bootstrap-server %s --list\n",
+		advice.ShellQuote(s.PasswordConfig()), broker.Address())
+	fmt.Fprintf(w, "  skiff topic list --data %s\nClients with a certificate use %s.\n",
+		advice.ShellQuote(string(s)), broker.TLSAddress())
 }
 
 func (s Spec) holder() pki.Holder {

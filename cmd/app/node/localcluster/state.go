@@ -62,7 +62,8 @@ func readState(path string) (state State, ok bool, err error) {
 	}
 	if state.Version != stateVersion {
 		return State{}, false, &exit.Error{
-			Code: exit.CodeRefused, Cause: fmt.Sprintf("%s has version %d, this binary supports version %d", path, state.Version, stateVersion),
+			Code: exit.CodeRefused, Cause: fmt.Sprintf("%s has version %d, this binary supports version %d",
+				path, state.Version, stateVersion),
 			Fix: "use the version that wrote it, or another --data",
 		}
 	}
@@ -106,7 +107,8 @@ func (o Options) plan(old State, exists bool) (State, error) {
 	if err := checkRacks(o.Racks); err != nil {
 		return State{}, err
 	}
-	state := State{Version: stateVersion, Base: base, Secure: o.Secure, Racks: o.Racks, Nodes: specs(controllers, brokers, base, o.Racks)}
+	state := State{Version: stateVersion, Base: base, Secure: o.Secure, Racks: o.Racks, Nodes: specs(controllers,
+		brokers, base, o.Racks)}
 	return state, state.assignPorts(state.Nodes)
 }
 
@@ -147,7 +149,8 @@ func (o Options) extend(old State) (State, error) {
 	case o.Port != Unset && o.Port != old.Base:
 		return State{}, exit.Usage(fix, "--port %d: the cluster in %s was created with --port %d", o.Port, o.Data, old.Base)
 	case len(o.Racks) > 0 && !slices.Equal(o.Racks, old.Racks):
-		return State{}, exit.Usage(fix, "--racks %s: the cluster in %s has %s", strings.Join(o.Racks, ","), o.Data, formatRacks(old.Racks))
+		return State{}, exit.Usage(fix, "--racks %s: the cluster in %s has %s",
+			strings.Join(o.Racks, ","), o.Data, formatRacks(old.Racks))
 	case o.Secure && !old.Secure:
 		return State{}, exit.Usage(fix, "--secure: the cluster in %s was created without it", o.Data)
 	case o.Namespaces && old.Network == nil:

@@ -308,7 +308,8 @@ func (c *cluster) down() error {
 			code = exit.CodeRefused
 		}
 		path := c.where.log(n.spec.Name)
-		return &exit.Error{Code: code, Cause: fmt.Sprintf("%s did not start (%s): %s", n.spec.Name, v.LastExit, lastLogLine(path)), Fix: "read " + path}
+		return &exit.Error{Code: code, Cause: fmt.Sprintf("%s did not start (%s): %s",
+			n.spec.Name, v.LastExit, lastLogLine(path)), Fix: "read " + path}
 	}
 	return nil
 }
@@ -352,8 +353,10 @@ func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, 
 			return nil
 		}
 		if !sleep.For(ctx, pollDelay(start)) {
-			fix := "read " + c.where.log(waiting[0].spec.Name) + "; to keep the nodes running for a repair, add --wait 1h, and run `skiff doctor` in another shell"
-			return exit.Failed(fix, "%d of %d nodes are not ready after %v, %s among them: %s", len(waiting), len(c.nodes), c.options.Wait, waiting[0].spec.Name, reason)
+			fix := "read " + c.where.log(waiting[0].spec.Name) +
+				"; to keep the nodes running for a repair, add --wait 1h, and run `skiff doctor` in another shell"
+			return exit.Failed(fix, "%d of %d nodes are not ready after %v, %s among them: %s",
+				len(waiting), len(c.nodes), c.options.Wait, waiting[0].spec.Name, reason)
 		}
 	}
 }

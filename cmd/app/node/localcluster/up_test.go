@@ -28,7 +28,8 @@ func TestReadyFileTellsHowToReachTheCluster(t *testing.T) {
 	if err := json.Unmarshal(data, &ready); err != nil {
 		t.Fatal(err)
 	}
-	if len(ready.BootstrapServers) != 2 || len(ready.Controllers) != 1 || ready.PID != os.Getpid() || len(ready.Nodes) != 3 {
+	if len(ready.BootstrapServers) != 2 || len(ready.Controllers) != 1 ||
+		ready.PID != os.Getpid() || len(ready.Nodes) != 3 {
 		t.Fatalf("got %+v", ready)
 	}
 	for i, want := range []struct {
@@ -36,7 +37,8 @@ func TestReadyFileTellsHowToReachTheCluster(t *testing.T) {
 		id         int32
 	}{{"c1", Quorum, 101}, {"b1", Broker, 1}, {"b2", Broker, 2}} {
 		n := ready.Nodes[i]
-		if n.Name != want.name || n.Role != want.role || n.ID != want.id || n.State != Running || !alive(n.PID) || n.Data != filepath.Join(o.Data, n.Name) {
+		if n.Name != want.name || n.Role != want.role || n.ID != want.id ||
+			n.State != Running || !alive(n.PID) || n.Data != filepath.Join(o.Data, n.Name) {
 			t.Errorf("node %+v, want %+v", n, want)
 		}
 	}
@@ -88,7 +90,8 @@ func TestUpContinuesWithItsPorts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !after.Initialised || !slices.Equal(after.Nodes[:2], before.Nodes) || len(after.Nodes) != 3 || after.Nodes[2].Name != "b2" {
+	if !after.Initialised || !slices.Equal(after.Nodes[:2], before.Nodes) ||
+		len(after.Nodes) != 3 || after.Nodes[2].Name != "b2" {
 		t.Errorf("before %+v, after %+v", before, after)
 	}
 	r.stop()
@@ -171,7 +174,8 @@ func TestTakenPortStartsNothing(t *testing.T) {
 	defer taken.Close()
 	logsBefore := logged(t, o.Data, "c1", "\n")
 	err = begin(t, o).wait()
-	if exit.CodeOf(err) != exit.CodeFailed || !strings.Contains(err.Error(), state.Nodes[1].Admin()+" (b1)") || strings.Contains(err.Error(), "\n") {
+	if exit.CodeOf(err) != exit.CodeFailed ||
+		!strings.Contains(err.Error(), state.Nodes[1].Admin()+" (b1)") || strings.Contains(err.Error(), "\n") {
 		t.Errorf("got %v", err)
 	}
 	if logged(t, o.Data, "c1", "\n") != logsBefore {
@@ -235,7 +239,8 @@ func TestInitEndsWhenAQuorumNodeDies(t *testing.T) {
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	if err := begin(t, o).wait(); exit.CodeOf(err) != exit.CodeFailed || !strings.Contains(err.Error(), "c1 did not start") {
+	err := begin(t, o).wait()
+	if exit.CodeOf(err) != exit.CodeFailed || !strings.Contains(err.Error(), "c1 did not start") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -244,7 +249,8 @@ func TestNeverReadyNodeIsNamed(t *testing.T) {
 	o := options(t.TempDir())
 	plant(t, o.Data, "b1", "shy", "")
 	o.Wait = 2_000_000_000
-	if err := begin(t, o).wait(); exit.CodeOf(err) != exit.CodeFailed || !strings.Contains(err.Error(), "b1 among them: too shy") {
+	err := begin(t, o).wait()
+	if exit.CodeOf(err) != exit.CodeFailed || !strings.Contains(err.Error(), "b1 among them: too shy") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -326,7 +332,8 @@ func TestAllNamesAreValidatedFirst(t *testing.T) {
 			t.Fatalf("%s %q: b1 was %+v and is %+v", c.verb, c.names, before.View, now.View)
 		}
 	}
-	if done, err := r.client.DoAll(t.Context(), []string{"b1"}, Kill, false); err != nil || len(done) != 1 || done[0].PID != 0 {
+	if done, err := r.client.DoAll(t.Context(), []string{"b1"}, Kill, false); err != nil ||
+		len(done) != 1 || done[0].PID != 0 {
 		t.Errorf("%+v, %v", done, err)
 	}
 	r.stop()
@@ -344,7 +351,8 @@ func TestKillVerifiesTheProcessID(t *testing.T) {
 	plant(t, o.Data, "b1", "wrong-pid", "")
 	n := r.do("b1", Restart)
 	eventually(t, "the admin port responds", func() bool { _, err := ReadStatus(t.Context(), n.Admin); return err == nil })
-	if _, err := r.client.Do(t.Context(), "b1", Kill, false); err == nil || !strings.Contains(err.Error(), "belongs to pid 1") || !alive(n.PID) {
+	if _, err := r.client.Do(t.Context(), "b1", Kill, false); err == nil ||
+		!strings.Contains(err.Error(), "belongs to pid 1") || !alive(n.PID) {
 		t.Errorf("got %v, want a refusal and a running process", err)
 	}
 	r.stop()

@@ -22,7 +22,8 @@ func KafkaMessage(err error, message string) string {
 	case message == "":
 		message = refused.Description
 	}
-	for _, twice := range []string{refused.Message, "ERROR_CODE_" + refused.Message} { // the message may already start with the code
+	// The message may already start with the code.
+	for _, twice := range []string{refused.Message, "ERROR_CODE_" + refused.Message} {
 		message = strings.TrimPrefix(message, twice+": ")
 	}
 	return refused.Message + ": " + message
@@ -63,7 +64,8 @@ func ForCode(code controllerv1.ErrorCode) string {
 		return "`skiff topic list` shows the existing topics; `skiff topic undelete --list` shows recoverable ones"
 	case controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS:
 		return "`skiff topic describe NAME` shows the existing topic"
-	case controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR, controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICA_ASSIGNMENT,
+	case controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR,
+		controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICA_ASSIGNMENT,
 		controllerv1.ErrorCode_ERROR_CODE_BROKER_ID_NOT_REGISTERED:
 		return "`skiff broker list` shows which brokers are active"
 	case controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG:
@@ -78,7 +80,8 @@ func ForCode(code controllerv1.ErrorCode) string {
 		return "choose another name, using only ASCII letters, digits, '.', '_' and '-'"
 	case controllerv1.ErrorCode_ERROR_CODE_INVALID_PARTITIONS:
 		return "the partition count must be at least 1 and can only grow; `skiff topic describe NAME` shows the current count"
-	case controllerv1.ErrorCode_ERROR_CODE_PREFERRED_LEADER_NOT_AVAILABLE, controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE:
+	case controllerv1.ErrorCode_ERROR_CODE_PREFERRED_LEADER_NOT_AVAILABLE,
+		controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE:
 		return "`skiff explain TOPIC-PARTITION` shows which replicas are unavailable, and why"
 	case controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED:
 		return "no action is needed; `skiff topic describe NAME` shows the leaders"
@@ -86,8 +89,10 @@ func ForCode(code controllerv1.ErrorCode) string {
 		return "`skiff feature list` shows the supported levels"
 	case controllerv1.ErrorCode_ERROR_CODE_RESOURCE_NOT_FOUND:
 		return "`skiff user list` shows the existing credentials"
-	case controllerv1.ErrorCode(kerr.TopicAuthorizationFailed.Code), controllerv1.ErrorCode(kerr.GroupAuthorizationFailed.Code),
-		controllerv1.ErrorCode(kerr.ClusterAuthorizationFailed.Code), controllerv1.ErrorCode(kerr.TransactionalIDAuthorizationFailed.Code):
+	case controllerv1.ErrorCode(kerr.TopicAuthorizationFailed.Code),
+		controllerv1.ErrorCode(kerr.GroupAuthorizationFailed.Code),
+		controllerv1.ErrorCode(kerr.ClusterAuthorizationFailed.Code),
+		controllerv1.ErrorCode(kerr.TransactionalIDAuthorizationFailed.Code):
 		return "the node's audit log names the missing right; a super user can grant it with `skiff acl add`"
 	case controllerv1.ErrorCode(kerr.SecurityDisabled.Code):
 		return "set authorizer.class.name on the brokers; to prepare ACLs before that, pass --controllers"
@@ -103,7 +108,8 @@ func QuorumError(what string, err error) error {
 		return err
 	}
 	if refused, ok := errors.AsType[*client.Error](err); ok {
-		return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("%s: %s", what, refused.Message), Fix: ForCode(refused.Code), Err: err}
+		return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("%s: %s",
+			what, refused.Message), Fix: ForCode(refused.Code), Err: err}
 	}
 	return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("%s: %v", what, err), Err: err}
 }

@@ -23,8 +23,10 @@ func TestANameInACommandStaysOneArgument(t *testing.T) {
 func TestAValueNeverBecomesACommandOrSeveralArguments(t *testing.T) {
 	restart := Next("run `skiff node restart %s --data %s`", "b3", "/my data")
 	for want, got := range map[string]Step{
-		"read x, then run `skiff node restart b3 --data '/my data'` or `skiff doctor` 6": Next("read %s, then %s or `skiff doctor`", "x", restart),
-		"check `skiff topic delete a` with `df -i /` 0":                                  Next("check %s with `df -i %s`", "`skiff topic delete a`", "/"),
+		"read x, then run `skiff node restart b3 --data '/my data'` or `skiff doctor` 6": Next("read %s, then %s or `skiff doctor`",
+			"x", restart),
+		"check `skiff topic delete a` with `df -i /` 0": Next("check %s with `df -i %s`",
+			"`skiff topic delete a`", "/"),
 		"run `skiff doctor` 2": Next("run %s", Args{"skiff", "doctor"}),
 	} {
 		if fmt.Sprint(got.Fix, " ", len(got.Command)) != want {

@@ -99,7 +99,8 @@ func ShellQuote(argument string) string {
 	switch {
 	case argument != "" && !strings.ContainsFunc(argument, special):
 		return argument
-	case utf8.ValidString(argument) && !strings.ContainsFunc(argument, func(r rune) bool { return !unicode.IsPrint(r) || r == '\\' || r == '`' }):
+	case utf8.ValidString(argument) &&
+		!strings.ContainsFunc(argument, func(r rune) bool { return !unicode.IsPrint(r) || r == '\\' || r == '`' }):
 		return "'" + strings.ReplaceAll(argument, "'", `'\''`) + "'"
 	}
 	var out strings.Builder

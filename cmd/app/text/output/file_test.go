@@ -23,7 +23,8 @@ func TestOnlyRegularFilesAreReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	for link, to := range map[string]string{
-		"to-file": "file", "to-link": "to-file", "to-nothing": "later", "to-pipe": in("pipe"), "to-itself": "to-itself", "sub/up": "../file",
+		"to-file": "file", "to-link": "to-file", "to-nothing": "later",
+		"to-pipe": in("pipe"), "to-itself": "to-itself", "sub/up": "../file",
 	} {
 		if err := os.Symlink(to, in(link)); err != nil {
 			t.Fatal(err)

@@ -151,7 +151,8 @@ func Target(path string) (string, error) {
 			return "", exit.Failed("choose another file name", "%v", err)
 		}
 		if !filepath.IsAbs(link) {
-			link = filepath.Dir(at) + string(filepath.Separator) + link // not filepath.Join, which resolves ".." wrongly after a symbolic link
+			// Not filepath.Join, which resolves ".." wrongly after a symbolic link.
+			link = filepath.Dir(at) + string(filepath.Separator) + link
 		}
 		at = link
 	}

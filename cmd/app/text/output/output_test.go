@@ -17,7 +17,8 @@ func TestControlCharactersAreEscaped(t *testing.T) {
 		if err := Print(&out, format, name, table); err != nil {
 			t.Fatalf("%s: %v", format, err)
 		}
-		if text := out.String(); strings.ContainsAny(strings.TrimSuffix(text, "\n"), "\x1b\a\r\n\t\x7f\u009b\u202e") || !strings.Contains(text, "é") {
+		if text := out.String(); strings.ContainsAny(strings.TrimSuffix(text, "\n"), "\x1b\a\r\n\t\x7f\u009b\u202e") ||
+			!strings.Contains(text, "é") {
 			t.Errorf("%s: %q", format, text)
 		}
 		if format == Table {

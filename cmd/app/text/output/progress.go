@@ -61,8 +61,9 @@ type runningTask struct {
 }
 
 // Progress is the standard error of a command. On a terminal it shows the running tasks below all other text, and
-// redraws them in place. In a pipe it prints a plain line when a task has a new detail, and its amount from time to time.
-// It escapes control characters, and is safe for concurrent use. It ignores write errors, as a command does for its notes.
+// redraws them in place. In a pipe it prints a plain line when a task has a new detail, and its amount from time to
+// time. It escapes control characters, and is safe for concurrent use.
+// It ignores write errors, as a command does for its notes.
 type Progress struct {
 	w        io.Writer
 	terminal bool

@@ -23,7 +23,8 @@ func TestOnlyWideShowsWideColumns(t *testing.T) {
 	table.Note("a note that widens nothing")
 	table.Add("gone", "cannot be read")
 	expectTable(t, Table, table, "NAME    STATE\norders  up\n    a note that widens nothing\ngone    cannot be read\n")
-	expectTable(t, Wide, table, "NAME    ID  STATE  EPOCH\norders  x1  up     7\n    a note that widens nothing\ngone    cannot be read\n")
+	expectTable(t, Wide, table,
+		"NAME    ID  STATE  EPOCH\norders  x1  up     7\n    a note that widens nothing\ngone    cannot be read\n")
 }
 
 func TestRareValuesStandBelowTheirRow(t *testing.T) {

@@ -165,8 +165,10 @@ func (g *Group) checkEmpty() {
 	}
 	g.Diagnosis.Provisional = g.ProtocolType == "" && g.Trend == nil
 	g.Diagnosis.add(symptom{
-		condition: WithoutMembers, cause: "no consumer has joined, and the lag is " + human.Count(*g.Lag, "record") + g.Omitted.suffix(),
-		fix: "start the group's consumers, unless they assign partitions themselves; if the group is no longer used, run `" + g.Command("group delete", "").String() + "`",
+		condition: WithoutMembers,
+		cause:     "no consumer has joined, and the lag is " + human.Count(*g.Lag, "record") + g.Omitted.suffix(),
+		fix: "start the group's consumers, unless they assign partitions themselves; if the group is no longer used, run `" +
+			g.Command("group delete", "").String() + "`",
 	})
 }
 
@@ -219,32 +221,38 @@ func (g *Group) checkStuck() {
 func heldSymptom(held []*Offset) symptom {
 	return symptom{
 		condition: Stuck, command: advice.Args{"skiff", "txn", "list", "--state", "Ongoing"},
-		cause: fmt.Sprintf("an open transaction blocks read_committed consumers of %s; in %s it starts at offset %d", partitionNames(held), held[0].Name(), held[0].Stable),
+		cause: fmt.Sprintf("an open transaction blocks read_committed consumers of %s; in %s it starts at offset %d",
+			partitionNames(held), held[0].Name(), held[0].Stable),
 		fix: "the producer must commit or abort, or reach its transaction.timeout.ms; `skiff txn list --state Ongoing` shows the open transactions, " +
 			"and `skiff txn hanging " + held[0].Topic + "` those that no coordinator will end",
 	}
 }
 
-// stuckSymptom describes the stuck partitions of one member. If its other partitions move, a record is the likely cause.
+// stuckSymptom describes the stuck partitions of one member.
+// If its other partitions move, a record is the likely cause.
 func (g *Group) stuckSymptom(who string, list []*Offset) symptom {
 	o := slices.MaxFunc(list, func(a, b *Offset) int { return cmp.Compare(a.age(), b.age()) })
 	since := slices.MaxFunc(list, func(a, b *Offset) int { return a.stillSince.Compare(b.stillSince) }).stillSince
 	still := human.Duration(g.Time.Sub(since).Round(time.Second))
 	f := symptom{
-		condition: Stuck, command: advice.Command("topic consume", o.Topic, fmt.Sprintf("--partition %d --from %d -n 1", o.Partition, o.NextOffset())),
-		cause: fmt.Sprintf("%s has committed nothing for at least %s, and records wait in %s", who, still, partitionNames(list)),
-		fix:   "read the consumer's log, and restart it if it hangs",
+		condition: Stuck, command: advice.Command("topic consume",
+			o.Topic, fmt.Sprintf("--partition %d --from %d -n 1", o.Partition, o.NextOffset())),
+		cause: fmt.Sprintf("%s has committed nothing for at least %s, and records wait in %s",
+			who, still, partitionNames(list)),
+		fix: "read the consumer's log, and restart it if it hangs",
 	}
 	// Member points into g.Members, so the partitions of one member have the same pointer.
 	if slices.ContainsFunc(g.Offsets, func(other Offset) bool { return other.Member == o.Member && other.committedAt.After(since) }) {
-		f.cause = fmt.Sprintf("%s has not committed %s for at least %s, but has committed other partitions", who, partitionNames(list), still)
+		f.cause = fmt.Sprintf("%s has not committed %s for at least %s, but has committed other partitions",
+			who, partitionNames(list), still)
 		f.fix = "check whether the consumer has paused the partition or retries a record"
 	}
 	f.fix += "; `" + f.command.String() + "` shows the next record"
 	return f
 }
 
-// checkPace examines a group that is not stuck. It measures the lag in seconds of writes, because timestamps can be old.
+// checkPace examines a group that is not stuck.
+// It measures the lag in seconds of writes, because timestamps can be old.
 func (g *Group) checkPace() {
 	d, t, waiting := &g.Diagnosis, g.Trend, g.totals[len(g.totals)-1].waiting
 	old := g.where(func(o *Offset) bool { return o.waits() && (o.LagSeconds == nil || o.age() >= Patience) })
@@ -259,7 +267,8 @@ func (g *Group) checkPace() {
 		d.Provisional = unproven
 		d.add(symptom{
 			condition: CatchingUp, harmless: true,
-			cause: fmt.Sprintf("%s; at that pace the lag is gone in %s", g.pace(), human.Seconds(float64(waiting)/max(t.Committed-t.Written, 0.001))),
+			cause: fmt.Sprintf("%s; at that pace the lag is gone in %s",
+				g.pace(), human.Seconds(float64(waiting)/max(t.Committed-t.Written, 0.001))),
 		})
 	case far && !unproven:
 		g.addSlow()
@@ -275,11 +284,13 @@ func (g *Group) checkPace() {
 }
 
 func (g *Group) pace() string {
-	return fmt.Sprintf("the group commits %s records a second, and producers write %s", human.Rate(g.Trend.Committed), human.Rate(g.Trend.Written))
+	return fmt.Sprintf("the group commits %s records a second, and producers write %s",
+		human.Rate(g.Trend.Committed), human.Rate(g.Trend.Written))
 }
 
 func (g *Group) addSlow() {
-	f := symptom{condition: Slow, cause: g.pace(), command: g.Command("group describe", "--watch"), fix: "make the consumers faster, or add more"}
+	f := symptom{condition: Slow, cause: g.pace(), command: g.Command("group describe",
+		"--watch"), fix: "make the consumers faster, or add more"}
 	if len(g.Members) == 0 {
 		g.Diagnosis.add(f)
 		return
@@ -287,7 +298,8 @@ func (g *Group) addSlow() {
 	lagOf := func(m Member) int64 { return Offset{Lag: m.Lag}.Behind() }
 	worst := slices.MaxFunc(g.Members, func(a, b Member) int { return cmp.Compare(lagOf(a), lagOf(b)) })
 	f.cause += fmt.Sprintf("; %s has %d%% of the lag", worst.name(), 100*lagOf(worst)/max(*g.Lag, 1))
-	f.fix = "start more consumers, or make them faster; " + worst.name() + " has " + human.Count(worst.Assignment.Len(), "partition") + " to share"
+	f.fix = "start more consumers, or make them faster; " + worst.name() +
+		" has " + human.Count(worst.Assignment.Len(), "partition") + " to share"
 	if worst.Assignment.Len() <= 1 {
 		f.fix = "make the consumer faster, or spread the keys over more partitions; more consumers cannot share its only partition"
 	}
@@ -301,7 +313,8 @@ func (g *Group) checkRanges() {
 		mark(below, OutOfRange)
 		o := below[0]
 		g.Diagnosis.add(symptom{
-			condition: OutOfRange, fix: "if the topic's retention is too short for this group, raise it first; " + fix + "`" + command.String() + "`", command: command,
+			condition: OutOfRange, fix: "if the topic's retention is too short for this group, raise it first; " +
+				fix + "`" + command.String() + "`", command: command,
 			cause: fmt.Sprintf("records of %s were deleted before the group committed them; %s starts at offset %d, and the committed offset is %d",
 				partitionNames(below), o.Name(), o.Start, *o.Committed),
 		})
@@ -322,7 +335,8 @@ func (g *Group) checkUnknown() {
 	if list := g.where(func(o *Offset) bool { return o.consumed && o.End == nil && o.Condition == "" }); len(list) > 0 {
 		mark(list, Unknown)
 		step := advice.Next("see `skiff explain %s`", list[0].Name())
-		g.Diagnosis.add(symptom{condition: Unknown, cause: "no leader has reported the offsets of " + partitionNames(list), fix: step.Fix, command: step.Command})
+		g.Diagnosis.add(symptom{condition: Unknown, cause: "no leader has reported the offsets of " +
+			partitionNames(list), fix: step.Fix, command: step.Command})
 	}
 	if list := g.where(func(o *Offset) bool { return o.consumed && o.Uncommitted > 0 }); len(list) > 0 {
 		mark(list, WithoutCommits)
@@ -333,7 +347,8 @@ func (g *Group) checkUnknown() {
 		}
 		g.Diagnosis.add(symptom{
 			condition: WithoutCommits, command: g.Command("group describe", ""),
-			cause: "the group has no committed offset in " + partitionNames(list) + ", so it is unknown which of those records it has read",
+			cause: "the group has no committed offset in " + partitionNames(list) +
+				", so it is unknown which of those records it has read",
 			fix: check + ", and whether offsets.retention.minutes has removed older commits; " +
 				"without a commit, auto.offset.reset decides whether a new consumer reads all these records or none",
 		})
@@ -347,9 +362,11 @@ func (g *Group) addNotes() {
 		}
 	}
 	note("the lag includes %s, although no member subscribes to the topic", func(o *Offset) bool { return !o.consumed && o.Behind() > 0 })
-	note("the lag of %s has no record to read, only transaction markers or aborted or deleted records", func(o *Offset) bool { return o.Next != nil && o.Next.Time.IsZero() })
+	note("the lag of %s has no record to read, only transaction markers or aborted or deleted records",
+		func(o *Offset) bool { return o.Next != nil && o.Next.Time.IsZero() })
 	if hidden := slices.DeleteFunc(slices.Sorted(maps.Keys(g.Subscribed())), g.reads); len(hidden) > 0 {
-		g.Diagnosis.Notes = append(g.Diagnosis.Notes, "members subscribe to "+human.List(hidden)+", but no such topic exists, or this user may not describe it")
+		g.Diagnosis.Notes = append(g.Diagnosis.Notes,
+			"members subscribe to "+human.List(hidden)+", but no such topic exists, or this user may not describe it")
 	}
 }
 
@@ -383,7 +400,8 @@ func (g Group) LagText() string {
 	return text + g.Omitted.suffix()
 }
 
-// Finding returns the diagnosis in the form of doctor. A group that needs attention is a note, because the cluster works.
+// Finding returns the diagnosis in the form of doctor.
+// A group that needs attention is a note, because the cluster works.
 func (g Group) Finding() *finding.Finding {
 	d := g.Diagnosis
 	cause := "its lag is " + g.LagText()

@@ -31,9 +31,13 @@ func (f flow) samples(until int64) (list []Group) {
 	var previous Group
 	for s := int64(0); s <= until; s += 2 {
 		end := 1000 + 10*s
-		g := Group{Group: "billing", Time: begin.Add(time.Duration(s) * time.Second), Type: TypeClassic, State: stateStable, ProtocolType: TypeConsumer}
+		g := Group{
+			Group: "billing", Time: begin.Add(time.Duration(s) * time.Second),
+			Type: TypeClassic, State: stateStable, ProtocolType: TypeConsumer,
+		}
 		for i, id := range []string{"a", "b"} {
-			g.Members = append(g.Members, Member{ID: id, Host: "h", Topics: []string{"orders"}, Assignment: Assignment{"orders": {int32(i)}}})
+			g.Members = append(g.Members,
+				Member{ID: id, Host: "h", Topics: []string{"orders"}, Assignment: Assignment{"orders": {int32(i)}}})
 		}
 		g.Offsets = []Offset{
 			{Topic: "orders", Committed: new(f.committed(s)), End: &end, Stable: end},
@@ -82,23 +86,33 @@ func TestFirstFinalDiagnosis(t *testing.T) {
 		"the next record":    {flow{committed: at(100)}, 10, Stuck, true, "skiff topic consume orders --partition 0 --from 100 -n 1"},
 		"just stopped":       {flow{committed: at(880)}, 34, Stuck, true, "growing by 10/s"},
 		"stuck without Read": {flow{committed: at(100), denied: true}, 46, Stuck, true, "member a on h"},
-		"slow":               {flow{committed: func(s int64) int64 { return 100 + 2*s }}, 10, Slow, true, "commits 2 records a second, and producers write 10; member a on h has 100% of the lag"},
-		"slow without Read":  {flow{committed: func(s int64) int64 { return 100 + 2*s }, denied: true}, 10, Slow, true, "cannot share its only partition"},
-		"catching up":        {flow{committed: func(s int64) int64 { return 30 * s }}, 10, CatchingUp, false, "the lag is gone in 40s"},
-		"no members":         {flow{committed: at(100), change: empty("consumer")}, 0, WithoutMembers, true, "skiff group delete billing"},
-		"only commits":       {flow{committed: func(s int64) int64 { return every(5)(s) - 20 }, change: empty("")}, 6, Healthy, false, ""},
-		"revoking":           {flow{committed: every(5), change: modern("Reconciling")}, 10, Rebalancing, true, "waits for member a on h to give up orders-0"},
-		"silent member":      {flow{committed: every(5), change: modern("Reconciling", 0, 2)}, 46, Rebalancing, true, "a heartbeat from member a on h"},
-		"no memory":          {flow{committed: every(5), change: modern(stateAssigning, 0)}, 10, Rebalancing, true, "skiff_broker_group_member_bytes"},
-		"classic rebalance":  {flow{committed: every(5), change: func(g *Group, _ int64) { g.State = statePreparing }}, 10, Rebalancing, true, "2 members; the coordinator waits for some to join again"},
-		"unowned":            {flow{committed: at(100), change: func(g *Group, _ int64) { g.Members[0].Assignment = nil }}, 10, Stuck, true, "no member owns orders-0"},
-		"transaction":        {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].Stable = 100 }}, 10, Stuck, true, "an open transaction blocks"},
-		"later transaction":  {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].Stable = 500 }}, 10, Stuck, true, "member a on h"},
-		"deleted":            {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].Start = 990 }}, 0, OutOfRange, true, "orders-0 starts at offset 990"},
-		"beyond the end":     {flow{committed: at(5000)}, 0, OutOfRange, true, "the lag is 0 records"},
+		"slow": {flow{
+			committed: func(s int64) int64 { return 100 + 2*s },
+		}, 10, Slow, true, "commits 2 records a second, and producers write 10; member a on h has 100% of the lag"},
+		"slow without Read": {flow{committed: func(s int64) int64 { return 100 + 2*s }, denied: true}, 10, Slow, true, "cannot share its only partition"},
+		"catching up":       {flow{committed: func(s int64) int64 { return 30 * s }}, 10, CatchingUp, false, "the lag is gone in 40s"},
+		"no members":        {flow{committed: at(100), change: empty("consumer")}, 0, WithoutMembers, true, "skiff group delete billing"},
+		"only commits":      {flow{committed: func(s int64) int64 { return every(5)(s) - 20 }, change: empty("")}, 6, Healthy, false, ""},
+		"revoking":          {flow{committed: every(5), change: modern("Reconciling")}, 10, Rebalancing, true, "waits for member a on h to give up orders-0"},
+		"silent member":     {flow{committed: every(5), change: modern("Reconciling", 0, 2)}, 46, Rebalancing, true, "a heartbeat from member a on h"},
+		"no memory":         {flow{committed: every(5), change: modern(stateAssigning, 0)}, 10, Rebalancing, true, "skiff_broker_group_member_bytes"},
+		"classic rebalance": {flow{committed: every(5), change: func(g *Group, _ int64) {
+			g.State = statePreparing
+		}}, 10, Rebalancing, true, "2 members; the coordinator waits for some to join again"},
+		"unowned": {flow{committed: at(100), change: func(g *Group, _ int64) {
+			g.Members[0].Assignment = nil
+		}}, 10, Stuck, true, "no member owns orders-0"},
+		"transaction":       {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].Stable = 100 }}, 10, Stuck, true, "an open transaction blocks"},
+		"later transaction": {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].Stable = 500 }}, 10, Stuck, true, "member a on h"},
+		"deleted": {flow{committed: at(100), change: func(g *Group, _ int64) {
+			g.Offsets[0].Start = 990
+		}}, 0, OutOfRange, true, "orders-0 starts at offset 990"},
+		"beyond the end": {flow{committed: at(5000)}, 0, OutOfRange, true, "the lag is 0 records"},
 		"never commits": {flow{committed: at(0), change: func(g *Group, _ int64) { g.Offsets[0].Committed, g.Offsets[0].Uncommitted = nil, 1000 }},
 			10, WithoutCommits, true, "and 1,000 in 1 partition without a commit"},
-		"silent leader": {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].End = nil }}, 0, Unknown, true, "and an unknown number in 1 unavailable partition"},
+		"silent leader": {flow{committed: at(100), change: func(g *Group, _ int64) {
+			g.Offsets[0].End = nil
+		}}, 0, Unknown, true, "and an unknown number in 1 unavailable partition"},
 		"offline": {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].End, g.Offsets[0].Offline = nil, true }},
 			0, Stuck, true, "skiff explain orders-0"},
 	} {
@@ -110,7 +124,8 @@ func TestFirstFinalDiagnosis(t *testing.T) {
 		}
 		d, text := list[i].Diagnosis, fmt.Sprint(list[i].Explanation())
 		if 2*i != c.second || d.Condition != c.want || d.Problem != c.problem || !strings.Contains(text, c.text) {
-			t.Errorf("%s: got %s (problem: %t) at second %d, want %s (%t) at %d with %q\n%s", name, d.Condition, d.Problem, 2*i, c.want, c.problem, c.second, c.text, text)
+			t.Errorf("%s: got %s (problem: %t) at second %d, want %s (%t) at %d with %q\n%s",
+				name, d.Condition, d.Problem, 2*i, c.want, c.problem, c.second, c.text, text)
 		}
 	}
 }
@@ -152,16 +167,19 @@ func TestLagThatSwingsWithTheCommitsIsSteady(t *testing.T) {
 
 func TestUnknownIsNotZero(t *testing.T) {
 	g := flow{committed: at(100), denied: true, change: func(g *Group, _ int64) {
-		g.Offsets = append(g.Offsets, Offset{Topic: "orders", Partition: 2, End: new(int64(9))}, Offset{Topic: "orders", Partition: 3, Committed: new(int64(9))})
+		g.Offsets = append(g.Offsets, Offset{Topic: "orders", Partition: 2, End: new(int64(9))},
+			Offset{Topic: "orders", Partition: 3, Committed: new(int64(9))})
 	}}.samples(0)[0]
-	if *g.Lag != 900 || g.LagSeconds != nil || g.Offsets[0].LagSeconds != nil || *g.Offsets[1].LagSeconds != 0 || g.Offsets[2].Lag != nil || g.Offsets[3].Lag != nil {
+	if *g.Lag != 900 || g.LagSeconds != nil || g.Offsets[0].LagSeconds != nil ||
+		*g.Offsets[1].LagSeconds != 0 || g.Offsets[2].Lag != nil || g.Offsets[3].Lag != nil {
 		t.Errorf("got %+v", g)
 	}
 }
 
 func TestStoryHasTheLastChanges(t *testing.T) {
 	list := flow{committed: every(5), change: func(g *Group, s int64) { g.Members[1].ID = fmt.Sprint("b", s) }}.samples(100)
-	if story := list[50].Story; len(story) != storyMax || story[storyMax-2].Text != "member b98 on h left" || story[storyMax-1].Text != "member b100 on h joined" {
+	if story := list[50].Story; len(story) != storyMax || story[storyMax-2].Text != "member b98 on h left" ||
+		story[storyMax-1].Text != "member b100 on h joined" {
 		t.Errorf("got %v", story)
 	}
 	if story := list[1].Story; len(story) != 2 || story[0].Text != "member b0 on h left" {
@@ -177,7 +195,8 @@ func TestIfOneLeaves(t *testing.T) {
 		"only one member subscribes to x":   func(g *Group, _ int64) { g.Members[0].Topics = []string{"orders", "x"} },
 		"stops reading until":               func(g *Group, _ int64) { g.Members = g.Members[:1] },
 	} {
-		if got := fmt.Sprint(flow{committed: every(5), change: change}.samples(0)[0].IfOneLeaves()); !strings.Contains(got, want) {
+		got := fmt.Sprint(flow{committed: every(5), change: change}.samples(0)[0].IfOneLeaves())
+		if !strings.Contains(got, want) {
 			t.Errorf("got %s, want %q", got, want)
 		}
 	}

@@ -151,11 +151,13 @@ func (o *Offset) follow(before Offset, now time.Time) {
 	}
 	// The record stays the next one unless retention has deleted it, or its transaction has ended.
 	r, unchanged := before.Next, *o.End == *before.End && o.Stable == before.Stable
-	if r != nil && r.Offset >= o.Start && (unchanged || !r.Time.IsZero() && (r.Offset < before.Stable || o.Stable == before.Stable)) {
+	if r != nil && r.Offset >= o.Start &&
+		(unchanged || !r.Time.IsZero() && (r.Offset < before.Stable || o.Stable == before.Stable)) {
 		o.Next = r
 	}
 	// The wait starts now if the partition had nothing to read, had no owner, or was blocked by a transaction.
-	if before.waits() && (before.Member != nil || o.Member == nil) && (!before.isHeld() || o.isHeld()) || unchanged && !before.waits() {
+	if before.waits() && (before.Member != nil || o.Member == nil) && (!before.isHeld() || o.isHeld()) ||
+		unchanged && !before.waits() {
 		o.stillSince = before.stillSince
 	} else {
 		o.moved = true

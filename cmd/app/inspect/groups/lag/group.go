@@ -41,7 +41,8 @@ type Group struct {
 	ProtocolType string `json:"protocol_type"`
 	// Protocol is the assignor.
 	Protocol string `json:"protocol"`
-	// Epoch is the group epoch, and AssignmentEpoch the one that the targets were computed for. Both are nil in a classic group.
+	// Epoch is the group epoch, and AssignmentEpoch the one that the targets were computed for.
+	// Both are nil in a classic group.
 	Epoch           *int32 `json:"epoch"`
 	AssignmentEpoch *int32 `json:"assignment_epoch"`
 	Coordinator     int32  `json:"coordinator"`
@@ -91,7 +92,8 @@ func (m Member) Label() string {
 	if m.Instance != nil {
 		return *m.Instance
 	}
-	if at := len(m.ID) - len("-xxxx-xxxx-xxxx-xxxxxxxxxxxx"); at >= 8 && m.ID[at] == '-' && strings.Count(m.ID[at:], "-") == 4 {
+	at := len(m.ID) - len("-xxxx-xxxx-xxxx-xxxxxxxxxxxx")
+	if at >= 8 && m.ID[at] == '-' && strings.Count(m.ID[at:], "-") == 4 {
 		return m.ID[:at]
 	}
 	return m.ID
@@ -266,11 +268,13 @@ func (s *Omitted) add(o Offset) {
 	}
 }
 
-// String continues a lag, for example with "and 14,440 in 9 partitions without a commit". It is empty for a complete sum.
+// String continues a lag, for example with "and 14,440 in 9 partitions without a commit".
+// It is empty for a complete sum.
 func (s Omitted) String() string {
 	var parts []string
 	if s.Partitions > 0 {
-		parts = append(parts, fmt.Sprintf("and %s in %s without a commit", human.Number(s.Records), human.Count(s.Partitions, "partition")))
+		parts = append(parts, fmt.Sprintf("and %s in %s without a commit",
+			human.Number(s.Records), human.Count(s.Partitions, "partition")))
 	}
 	if s.Unknown > 0 {
 		parts = append(parts, "and an unknown number in "+human.Count(s.Unknown, "unavailable partition"))
@@ -301,7 +305,8 @@ type Summary struct {
 // summary returns the group with its lag in one topic, or in all topics if topic is empty.
 func (g Group) summary(topic string) Summary {
 	s := Summary{
-		Group: g.Group, Type: g.Type, State: g.State, ProtocolType: g.ProtocolType, Coordinator: g.Coordinator, Topics: []string{}, Condition: Unknown,
+		Group: g.Group, Type: g.Type, State: g.State, ProtocolType: g.ProtocolType,
+		Coordinator: g.Coordinator, Topics: []string{}, Condition: Unknown,
 	}
 	if g.Err != nil {
 		return s

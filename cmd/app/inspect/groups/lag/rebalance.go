@@ -14,7 +14,8 @@ func (g *Group) checkRebalance() {
 	f := symptom{condition: Rebalancing, harmless: lasted < Patience, command: g.Command("group describe", "--members --watch")}
 	switch g.State {
 	case statePreparing:
-		f.cause = "the group has " + human.Count(len(g.Members), "member") + "; the coordinator waits for some to join again, or, if the group was empty, " +
+		f.cause = "the group has " + human.Count(len(g.Members), "member") +
+			"; the coordinator waits for some to join again, or, if the group was empty, " +
 			"for the end of group.initial.rebalance.delay.ms; the classic protocol does not show which"
 		f.fix = "check that delay, and find the consumer that is busy between two polls or has crashed; the coordinator removes it after its max.poll.interval.ms or session.timeout.ms"
 	case stateCompleting:
@@ -23,7 +24,8 @@ func (g *Group) checkRebalance() {
 	case stateAssigning:
 		f.cause = fmt.Sprintf("the coordinator has not assigned the partitions for group epoch %d", *g.Epoch)
 		f.fix = fmt.Sprintf("if that lasts longer than consumer.assignment.interval.ms, check whether the groups on broker %d have used up their memory, which "+
-			"the metric skiff_broker_group_member_bytes shows; if so, give the broker more memory, or stop unused consumers", g.Coordinator)
+			"the metric skiff_broker_group_member_bytes shows; if so, give the broker more memory, or stop unused consumers",
+			g.Coordinator)
 	default:
 		f.cause, f.fix = g.reconciling()
 		if !g.isRevoking() {
@@ -89,9 +91,11 @@ func (g Group) IfOneLeaves() []string {
 	case g.State != stateStable:
 		return []string{"the current rebalance starts again without it"}
 	case idle > 0:
-		list = append(list, fmt.Sprintf("up to %s will move; the group has %s without partitions to take over", human.Count(most, "partition"), human.Count(idle, "member")))
+		list = append(list, fmt.Sprintf("up to %s will move; the group has %s without partitions to take over",
+			human.Count(most, "partition"), human.Count(idle, "member")))
 	default:
-		list = append(list, fmt.Sprintf("up to %s will move to %s", human.Count(most, "partition"), human.Count(len(g.Members)-1, "other member")))
+		list = append(list, fmt.Sprintf("up to %s will move to %s",
+			human.Count(most, "partition"), human.Count(len(g.Members)-1, "other member")))
 	}
 	list = append(list, g.pauseOnLeave())
 	if topics := g.topicsWithOneReader(); len(topics) > 0 {
@@ -102,7 +106,8 @@ func (g Group) IfOneLeaves() []string {
 		timeout = "consumer.session.timeout.ms"
 	}
 	if static > 0 {
-		return append(list, "a static member keeps its partitions until it returns or "+timeout+" has passed, and they are not read until then")
+		return append(list,
+			"a static member keeps its partitions until it returns or "+timeout+" has passed, and they are not read until then")
 	}
 	return append(list, "after a crash, its partitions are not read until "+timeout+" has passed")
 }

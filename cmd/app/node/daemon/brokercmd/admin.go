@@ -32,7 +32,8 @@ func checkCertificates(s brokerd.Status, certificates []tlsfiles.Status, now tim
 	for _, c := range certificates {
 		if !c.Expires.IsZero() && now.After(c.Expires) {
 			s.Ready = false
-			s.NotReady = fmt.Sprintf("the certificate of %s expired at %s; renew it, for example with `skiff pki renew`", c.Listener, c.Expires.UTC().Format(time.RFC3339))
+			s.NotReady = fmt.Sprintf("the certificate of %s expired at %s; renew it, for example with `skiff pki renew`",
+				c.Listener, c.Expires.UTC().Format(time.RFC3339))
 		}
 	}
 	return s

@@ -15,7 +15,8 @@ func TestBrokerWithAnExpiredCertificateIsNotReady(t *testing.T) {
 	if s := checkCertificates(brokerd.Status{Ready: true}, certificates, expiry); !s.Ready {
 		t.Errorf("not ready before the expiry: %s", s.NotReady)
 	}
-	if s := checkCertificates(brokerd.Status{Ready: true}, certificates, expiry.Add(time.Second)); s.Ready || !strings.Contains(s.NotReady, "CLIENT expired") {
+	s := checkCertificates(brokerd.Status{Ready: true}, certificates, expiry.Add(time.Second))
+	if s.Ready || !strings.Contains(s.NotReady, "CLIENT expired") {
 		t.Errorf("after the expiry: ready %t, %q", s.Ready, s.NotReady)
 	}
 }

@@ -111,7 +111,8 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	}
 	stopAdmin := daemon.ServeAll(admins, admin(broker, cfg.Values, stores, access), logger)
 	defer stopAdmin()
-	logger.Info("brokerd starting", "version", daemon.Version(), "broker", cfg.NodeID, "address", broker.Addr(0), "admin", daemon.Addresses(admins), "dir", strings.Join(cfg.LogDirs, ","))
+	logger.Info("brokerd starting", "version", daemon.Version(), "broker", cfg.NodeID,
+		"address", broker.Addr(0), "admin", daemon.Addresses(admins), "dir", strings.Join(cfg.LogDirs, ","))
 	daemon.NotifyStarted(logger)
 	return broker.Run(ctx)
 }
@@ -137,14 +138,17 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 	out := brokerd.Config{
 		NodeID: cfg.NodeID, Dirs: cfg.LogDirs, Cordoned: cfg.CordonedDirs, Controllers: cfg.BootstrapServers,
 		MetadataDir: metadataDir(cfg), DirectoryFailureTimeout: cfg.DirectoryFailureTimeout,
-		InterBroker: cfg.InterBroker, FollowerListeners: cfg.FollowerListeners, Rack: cfg.Rack, HasRack: cfg.HasRack, FollowerReads: cfg.FollowerReads,
+		InterBroker: cfg.InterBroker, FollowerListeners: cfg.FollowerListeners,
+		Rack: cfg.Rack, HasRack: cfg.HasRack, FollowerReads: cfg.FollowerReads,
 		HeartbeatInterval: cfg.HeartbeatInterval, RegistrationTimeout: registrationTimeout(cfg),
 		ControlledShutdown: cfg.ControlledShutdown, ControlledShutdownTimeout: cfg.ControlledShutdownTimeout,
 		LagMax: cfg.ReplicaLagMax, FetchWaitMax: cfg.ReplicaFetchWait, RetentionInterval: cfg.RetentionCheck,
 		CleanInterval: cfg.CleanInterval, CleanMemory: cfg.CleanMemory, CleanBytesPerSecond: cfg.CleanBytesPerSecond,
 		StrayAge: cfg.StrayRetention, StrayFreeBytesMin: freeBytesMin(cfg), ProducerExpiration: cfg.ProducerExpiration,
-		Series: series.Limits{Topics: int(cfg.MetricsTopicsMax), Partitions: cmp.Or(int(cfg.MetricsPartitionsMax), -1)}, LagSampleInterval: cfg.LagSampleInterval,
-		Topics: topicDefaults(cfg), AutoCreateTopics: cfg.AutoCreateTopics, AutoCreated: kafka.TopicDefaults(cfg.Topic), Access: cfg.Access,
+		Series:            series.Limits{Topics: int(cfg.MetricsTopicsMax), Partitions: cmp.Or(int(cfg.MetricsPartitionsMax), -1)},
+		LagSampleInterval: cfg.LagSampleInterval,
+		Topics:            topicDefaults(cfg), AutoCreateTopics: cfg.AutoCreateTopics,
+		AutoCreated: kafka.TopicDefaults(cfg.Topic), Access: cfg.Access,
 		Groups: groupLimits(cfg.Groups), CommitTimeout: cfg.Groups.CommitTimeout,
 		OffsetsTopic: kafka.CoordinatorTopic{
 			Partitions: cfg.Groups.TopicPartitions, Replicas: int16(cfg.Groups.TopicReplicas), SegmentBytes: cfg.Groups.TopicSegmentBytes, //nolint:gosec // the key's range bounds it
@@ -177,7 +181,8 @@ func groupLimits(g config.Groups) state.Limits {
 		g.SessionMin = -1
 	}
 	return state.Limits{
-		SessionMin: g.SessionMin, SessionMax: g.SessionMax, InitialRebalanceDelay: g.InitialRebalanceDelay, MembersMax: int(g.MembersMax),
+		SessionMin: g.SessionMin, SessionMax: g.SessionMax,
+		InitialRebalanceDelay: g.InitialRebalanceDelay, MembersMax: int(g.MembersMax),
 		MetadataBytesMax: int(g.MetadataBytesMax), OffsetRetention: g.OffsetRetention, CleanupInterval: g.RetentionCheck,
 		Consumer: consumer.Config{
 			Disabled: !g.Consumer.Enabled, MembersMax: int(g.Consumer.MembersMax), Assignors: g.Consumer.Assignors,
@@ -220,13 +225,15 @@ func derivedValues(cfg *config.Broker, memoryLimit int64) map[string]string {
 		advertised = append(advertised, l.String())
 	}
 	values := map[string]string{
-		"process.roles":                            "broker",
-		"advertised.listeners":                     strings.Join(advertised, ","),
-		"inter.broker.listener.name":               cfg.InterBroker,
-		"metadata.log.dir":                         cfg.MetadataDir,
-		"initial.broker.registration.timeout.ms":   fmt.Sprint(registrationTimeout(cfg).Milliseconds()),
-		"offsets.topic.replication.factor":         fmt.Sprint(cmp.Or(cfg.Groups.TopicReplicas, kafka.CoordinatorReplicasDefault)),
-		"transaction.state.log.replication.factor": fmt.Sprint(cmp.Or(cfg.Transactions.TopicReplicas, kafka.CoordinatorReplicasDefault)),
+		"process.roles":                          "broker",
+		"advertised.listeners":                   strings.Join(advertised, ","),
+		"inter.broker.listener.name":             cfg.InterBroker,
+		"metadata.log.dir":                       cfg.MetadataDir,
+		"initial.broker.registration.timeout.ms": fmt.Sprint(registrationTimeout(cfg).Milliseconds()),
+		"offsets.topic.replication.factor": fmt.Sprint(cmp.Or(cfg.Groups.TopicReplicas,
+			kafka.CoordinatorReplicasDefault)),
+		"transaction.state.log.replication.factor": fmt.Sprint(cmp.Or(cfg.Transactions.TopicReplicas,
+			kafka.CoordinatorReplicasDefault)),
 	}
 	if !cfg.Access.Enabled {
 		values["authorizer.class.name"] = "" // Kafka never sends null here
@@ -264,7 +271,11 @@ func exitError(err error) error {
 	case errors.Is(err, syscall.ENOSPC):
 		return &exit.Error{Code: exit.CodeBroken, Cause: err.Error(), Fix: "the file system had accepted data that it could not store; free disk space, then restart the broker; `skiff broker purge --data-dir DIR --yes` removes the data of deleted topics", Err: err}
 	case errors.Is(err, replica.ErrStorage):
-		return &exit.Error{Code: exit.CodeBroken, Cause: err.Error(), Fix: "check the disk, or remove the failed directory from log.dirs if there are others; then restart the broker", Err: err}
+		return &exit.Error{
+			Code: exit.CodeBroken, Cause: err.Error(),
+			Fix: "check the disk, or remove the failed directory from log.dirs if there are others; then restart the broker",
+			Err: err,
+		}
 	default:
 		return fmt.Errorf("brokerd: %w", err)
 	}

@@ -18,8 +18,11 @@ func TestEveryKeyOfTheQuorumTakesEffectOrIsNamedInAWarning(t *testing.T) {
 		}
 		broker := brokerConfig(cfg, 0, nil)
 		delete(broker.Topics, topicconfig.UncleanLeaderElectionEnable) // only the controller elects
-		broker.Listen, broker.RegistrationTimeout = nil, 0             // the timeout is only a side effect of broker.session.timeout.ms
-		return []any{broker, cfg.Security, cfg.ControllerTLS, cfg.AdminListeners, cfg.AdminAccess, cfg.Logging, cfg.RefusalStay}, cfg.Warnings, nil
+		// The timeout is only a side effect of broker.session.timeout.ms.
+		broker.Listen, broker.RegistrationTimeout = nil, 0
+		return []any{
+			broker, cfg.Security, cfg.ControllerTLS, cfg.AdminListeners, cfg.AdminAccess, cfg.Logging, cfg.RefusalStay,
+		}, cfg.Warnings, nil
 	})
 }
 
@@ -46,7 +49,8 @@ func TestGroupAndFetchKeysReachTheBroker(t *testing.T) {
 		"SKIFF_NODE_ID=1", "SKIFF_LOG_DIRS=/data", "SKIFF_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=c1:9093",
 		"SKIFF_GROUP_MIN_SESSION_TIMEOUT_MS=0", "SKIFF_FETCH_MAX_BYTES=1024", "SKIFF_GROUP_CONSUMER_SESSION_TIMEOUT_MS=6000",
 	}
-	if _, err := config.LoadBroker(config.Input{Env: env}); err == nil || !strings.Contains(err.Error(), "group.consumer.min.session.timeout.ms (45000)") {
+	if _, err := config.LoadBroker(config.Input{Env: env}); err == nil ||
+		!strings.Contains(err.Error(), "group.consumer.min.session.timeout.ms (45000)") {
 		t.Errorf("a default below its minimum: %v", err)
 	}
 	cfg, err := config.LoadBroker(config.Input{Env: append(env, "SKIFF_GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS=6000")})
@@ -54,7 +58,8 @@ func TestGroupAndFetchKeysReachTheBroker(t *testing.T) {
 		t.Fatal(err)
 	}
 	broker := brokerConfig(cfg, 0, nil)
-	if least := groupLimits(cfg.Groups).WithDefaults().SessionMin; least > 0 || broker.Limits.FetchBytesMax != 1024 || broker.Topics["group.consumer.session.timeout.ms"] != "6000" {
+	least := groupLimits(cfg.Groups).WithDefaults().SessionMin
+	if least > 0 || broker.Limits.FetchBytesMax != 1024 || broker.Topics["group.consumer.session.timeout.ms"] != "6000" {
 		t.Errorf("shortest session %s, fetch bytes %d, static configs %v", least, broker.Limits.FetchBytesMax, broker.Topics)
 	}
 }

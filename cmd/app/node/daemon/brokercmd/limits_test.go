@@ -27,7 +27,8 @@ func TestALimitAboveTheMemoryBudgetIsRefusedOrReported(t *testing.T) {
 	if warnings, err := check(256 << 20); warnings != "" || err != nil {
 		t.Errorf("the defaults with little memory: %q, %v", warnings, err)
 	}
-	if warnings, err := check(256<<20, "SKIFF_SOCKET_REQUEST_MAX_BYTES=104857600"); !strings.Contains(warnings, "counts as 33554432") || err != nil {
+	if warnings, err := check(256<<20,
+		"SKIFF_SOCKET_REQUEST_MAX_BYTES=104857600"); !strings.Contains(warnings, "counts as 33554432") || err != nil {
 		t.Errorf("Kafka's sample value with little memory: %q, %v", warnings, err)
 	}
 }

@@ -36,7 +36,8 @@ func TestBalancingIsConfigured(t *testing.T) {
 		}
 		node := nodeConfig(cfg, hclog.NewNullLogger(), nil)
 		if node.Defaults.AutoLeaderRebalance != c.enabled || node.BalanceInterval != c.every {
-			t.Errorf("%q: balancing %v every %v, want %v every %v", c.lines, node.Defaults.AutoLeaderRebalance, node.BalanceInterval, c.enabled, c.every)
+			t.Errorf("%q: balancing %v every %v, want %v every %v",
+				c.lines, node.Defaults.AutoLeaderRebalance, node.BalanceInterval, c.enabled, c.every)
 		}
 	}
 }
@@ -44,7 +45,8 @@ func TestBalancingIsConfigured(t *testing.T) {
 func TestTopicDeletionCanBeDisabled(t *testing.T) {
 	for line, want := range map[string]bool{"": true, "delete.topic.enable=false\n": false} {
 		path := filepath.Join(t.TempDir(), "server.properties")
-		if err := os.WriteFile(path, []byte("node.id=1\nlog.dirs=/data\ncontroller.quorum.bootstrap.servers=a:9093\n"+line), 0o600); err != nil {
+		if err := os.WriteFile(path,
+			[]byte("node.id=1\nlog.dirs=/data\ncontroller.quorum.bootstrap.servers=a:9093\n"+line), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		cfg, err := config.LoadQuorum(config.Input{File: path, FileGiven: true})
@@ -65,8 +67,11 @@ func TestEveryKeyOfTheBrokersTakesEffectOrIsNamedInAWarning(t *testing.T) {
 		}
 		node := nodeConfig(cfg, nil, nil)
 		maps.DeleteFunc(node.Defaults.Topics, func(key, _ string) bool { // the controller only describes the other defaults
-			return key != topicconfig.MinInSyncReplicas && key != topicconfig.UncleanLeaderElectionEnable && !strings.HasPrefix(key, "group.")
+			return key != topicconfig.MinInSyncReplicas &&
+				key != topicconfig.UncleanLeaderElectionEnable && !strings.HasPrefix(key, "group.")
 		})
-		return []any{node, cfg.Listener, cfg.ControllerTLS, cfg.AdminListeners, cfg.AdminAccess, cfg.Logging, cfg.RefusalStay}, cfg.Warnings, nil
+		return []any{
+			node, cfg.Listener, cfg.ControllerTLS, cfg.AdminListeners, cfg.AdminAccess, cfg.Logging, cfg.RefusalStay,
+		}, cfg.Warnings, nil
 	})
 }

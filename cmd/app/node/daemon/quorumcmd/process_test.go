@@ -62,7 +62,8 @@ func launch(t *testing.T, id int, dir, listen string, more ...string) *process {
 	if err != nil {
 		t.Fatal(err)
 	}
-	args := append([]string{"--node-id", fmt.Sprint(id), "--data-dir", dir, "--listeners", "CONTROLLER://" + listen, "--admin", "127.0.0.1:0", "--log-format", "json"}, more...)
+	args := append([]string{"--node-id", fmt.Sprint(id), "--data-dir", dir, "--listeners", "CONTROLLER://" +
+		listen, "--admin", "127.0.0.1:0", "--log-format", "json"}, more...)
 	cmd := exec.Command(self, args...)
 	cmd.Env = append(os.Environ(), asQuorumd+"=1")
 	return &process{Process: harness.StartProcess(t, cmd, ""), t: t, id: id, dir: dir}
@@ -219,7 +220,9 @@ func dialAs(t *testing.T, from, to *process, addr string) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	preamble := transport.Preamble{Handshake: transport.Handshake{ClusterID: from.status().ClusterID}, From: from.raftID(), To: to.raftID()}
+	preamble := transport.Preamble{
+		Handshake: transport.Handshake{ClusterID: from.status().ClusterID}, From: from.raftID(), To: to.raftID(),
+	}
 	if _, err := c.Write(preamble.Encode()); err != nil {
 		t.Fatal(err)
 	}
@@ -329,7 +332,10 @@ func TestGarbageOnThePortIsHarmless(t *testing.T) {
 	term := ps[0].status().Term
 	var conns []net.Conn
 	for _, p := range ps {
-		for _, garbage := range []string{"\xf5SRP", "\x7f\xff\xff\xff", "\x80\x00\x00\x00", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\ngarbage", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01", ""} {
+		for _, garbage := range []string{
+			"\xf5SRP", "\x7f\xff\xff\xff", "\x80\x00\x00\x00",
+			"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\ngarbage", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01", "",
+		} {
 			c, err := net.Dial("tcp", p.addr)
 			if err != nil {
 				t.Fatal(err)
@@ -379,7 +385,10 @@ func TestMetricsOfAnEmptyNodeAndOfALeader(t *testing.T) {
 		}
 	}
 	initQuorum(t, p)
-	for _, line := range []string{"skiff_raft_leader_known 1\n", "kafka_controller_kafkacontroller_activecontrollercount 1\n", "skiff_raft_append_seconds_count ", "raft_apply "} {
+	for _, line := range []string{
+		"skiff_raft_leader_known 1\n", "kafka_controller_kafkacontroller_activecontrollercount 1\n",
+		"skiff_raft_append_seconds_count ", "raft_apply ",
+	} {
 		if got := read(); !strings.Contains(got, line) {
 			t.Errorf("a leader has no %q:\n%s", line, got)
 		}
