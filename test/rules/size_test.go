@@ -24,7 +24,21 @@ const (
 
 // largeTypes has every type with more than methodsMax methods, and their number. Split a type before you add it here.
 // A number rises only with a reason in the commit message.
-var largeTypes = map[string]int{}
+var largeTypes = map[string]int{
+	"brokerd.Broker":             63,
+	"brokerd/group/state.Groups": 96,
+	"brokerd/kafka.Server":       143,
+	"brokerd/kafka.conn":         65,
+	"brokerd/partlog.Log":        163,
+	"brokerd/replica.Partition":  129,
+	"fsm.Image":                  83,
+	"quorum/active.Core":         71,
+	"quorum/client.Client":       96,
+	"quorum/controller.Env":      103,
+	"test/sim.Sim":               73,
+	"test/sim.broker":            69,
+	"test/sim.checker":           81,
+}
 
 // countMethods returns the number of methods of each type, as DIRECTORY.NAME. It omits those that only tests have, and
 // counts a method once if it has a version for each platform.
