@@ -144,7 +144,7 @@ func (f *fold) removeAccessControlEntry(r *metadatav1.RemoveAccessControlEntry) 
 }
 
 var aclTable = &table[UUID, ACL]{
-	name: "access control entries", limit: MaxACLs, compare: byUUID, field: "access_control_entry",
+	name: "access control entries", limit: MaxACLs, public: true, compare: byUUID, field: "access_control_entry",
 	in:      func(img *Image) **immutable.SortedMap[UUID, ACL] { return &img.acls },
 	changed: func(d *Delta) *[]UUID { return &d.Security.ACLs },
 	sum:     func(_ UUID, a ACL) sum { return a.sum() },

@@ -74,7 +74,7 @@ func (d Denial) sum() sum {
 }
 
 var denialTable = &table[string, Denial]{
-	name: "denied certificates", limit: MaxDenials, compare: byName, field: "denied_certificate",
+	name: "denied certificates", limit: MaxDenials, public: true, compare: byName, field: "denied_certificate",
 	in:      func(img *Image) **immutable.SortedMap[string, Denial] { return &img.denials },
 	changed: func(d *Delta) *[]string { return &d.Security.Denials },
 	sum:     func(_ string, d Denial) sum { return d.sum() },

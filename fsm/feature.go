@@ -113,7 +113,7 @@ func (f *fold) featureLevel(r *metadatav1.FeatureLevel) error {
 }
 
 var featureTable = &table[string, int32]{
-	name: "features", limit: maxFeatureLevels, compare: byName, field: "feature_level",
+	name: "features", limit: maxFeatureLevels, public: true, compare: byName, field: "feature_level",
 	in:      func(img *Image) **immutable.SortedMap[string, int32] { return &img.features },
 	changed: func(d *Delta) *[]string { return &d.Features },
 	sum:     featureSum,

@@ -120,7 +120,7 @@ func markFromRecord(r *metadatav1.BalanceMark) (m Mark, err error) {
 }
 
 var markTable = &table[MarkKey, Mark]{
-	name: "marks", limit: MaxMarks, compare: compareMarks, field: "balance_mark",
+	name: "marks", limit: MaxMarks, public: true, compare: compareMarks, field: "balance_mark",
 	in:      func(img *Image) **immutable.SortedMap[MarkKey, Mark] { return &img.marks },
 	changed: func(d *Delta) *[]MarkKey { return &d.Marks },
 	sum:     func(_ MarkKey, m Mark) sum { return m.sum() },

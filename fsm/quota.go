@@ -192,7 +192,7 @@ func (f *fold) clientQuota(r *metadatav1.ClientQuota) error {
 }
 
 var quotaTable = &table[quotaID, float64]{
-	name: "quotas", limit: maxQuotas, private: true, compare: compareQuotaIDs, field: "client_quota",
+	name: "quotas", limit: maxQuotas, compare: compareQuotaIDs, field: "client_quota",
 	in:      func(img *Image) **immutable.SortedMap[quotaID, float64] { return &img.quotas },
 	changed: func(d *Delta) *[]quotaID { return &d.quotas },
 	sum:     func(id quotaID, v float64) sum { return Quota{id.entity, id.key, v}.sum() },

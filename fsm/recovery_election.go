@@ -133,7 +133,7 @@ func (e *RecoveryElection) checkExtends(old *RecoveryElection) error {
 
 // recoveryTable needs no limit, because a partition has at most one election.
 var recoveryTable = &table[PartitionID, *RecoveryElection]{
-	name: "recovery elections", limit: math.MaxInt, compare: PartitionID.Compare, field: "recovery_elected",
+	name: "recovery elections", limit: math.MaxInt, public: true, compare: PartitionID.Compare, field: "recovery_elected",
 	in:      func(img *Image) **immutable.SortedMap[PartitionID, *RecoveryElection] { return &img.recoveries },
 	changed: func(d *Delta) *[]PartitionID { return &d.Recoveries },
 	sum:     func(id PartitionID, e *RecoveryElection) sum { return e.sum(id) },

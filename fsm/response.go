@@ -101,7 +101,7 @@ func (f *fold) requestAnswered(r *metadatav1.RequestAnswered) error {
 }
 
 var responseTable = &table[int64, *StoredResponse]{
-	name: "stored responses", limit: maxStoredResponses, private: true, compare: cmp.Compare[int64],
+	name: "stored responses", limit: maxStoredResponses, compare: cmp.Compare[int64],
 	field:   "request_answered",
 	in:      func(img *Image) **immutable.SortedMap[int64, *StoredResponse] { return &img.responses },
 	changed: func(d *Delta) *[]int64 { return &d.responses },

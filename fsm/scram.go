@@ -157,7 +157,7 @@ func (f *fold) removeUserScramCredential(r *metadatav1.RemoveUserScramCredential
 }
 
 var scramTable = &table[ScramID, ScramCredential]{
-	name: "SCRAM credentials", limit: MaxScramCredentials, private: true, compare: compareScramIDs,
+	name: "SCRAM credentials", limit: MaxScramCredentials, compare: compareScramIDs,
 	field:   "user_scram_credential",
 	in:      func(img *Image) **immutable.SortedMap[ScramID, ScramCredential] { return &img.scram },
 	changed: func(d *Delta) *[]ScramID { return &d.Security.ScramCredentials },

@@ -18,8 +18,9 @@ type table[K, V comparable] struct {
 	name string
 	// limit bounds the number of objects (I20).
 	limit int
-	// private is true if [Image.Public] omits the objects.
-	private bool
+	// public is true if Describe on the cluster may read the objects. Otherwise [Image.Public] omits them, and their
+	// records need a case in blankRecord.
+	public bool
 	// compare orders the map, the Delta and the snapshot.
 	compare compareFunc[K]
 	// in and changed return the kind's fields of an Image and of a Delta.
@@ -91,7 +92,7 @@ func (t *table[K, V]) reset(img *Image) { *t.in(img) = immutable.NewSortedMap[K,
 
 // hide removes the objects of a private kind from img and from its sum.
 func (t *table[K, V]) hide(img *Image) {
-	if t.private {
+	if !t.public {
 		img.objects = img.objects.sub(t.total(img))
 		t.reset(img)
 	}

@@ -150,7 +150,7 @@ func (f *fold) removeDelegationToken(r *metadatav1.RemoveDelegationToken) error 
 }
 
 var tokenTable = &table[string, *Token]{
-	name: "delegation tokens", limit: MaxTokens, private: true, compare: byName, field: "delegation_token",
+	name: "delegation tokens", limit: MaxTokens, compare: byName, field: "delegation_token",
 	in:      func(img *Image) **immutable.SortedMap[string, *Token] { return &img.tokens },
 	changed: func(d *Delta) *[]string { return &d.Security.Tokens },
 	sum:     func(_ string, t *Token) sum { return t.sum() },

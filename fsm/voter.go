@@ -102,7 +102,7 @@ func (f *fold) quorumVoter(r *metadatav1.QuorumVoter) error {
 }
 
 var voterTable = &table[int32, *QuorumVoter]{
-	name: "quorum voters", limit: MaxQuorumVoters, compare: byID, field: "quorum_voter",
+	name: "quorum voters", limit: MaxQuorumVoters, public: true, compare: byID, field: "quorum_voter",
 	in:      func(img *Image) **immutable.SortedMap[int32, *QuorumVoter] { return &img.voters },
 	changed: func(d *Delta) *[]int32 { return &d.Voters },
 	sum:     func(_ int32, v *QuorumVoter) sum { return v.sum() },
