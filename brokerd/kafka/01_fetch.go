@@ -131,10 +131,12 @@ func (f *fetchCall) admitFollower(req *kmsg.FetchRequest) bool {
 	code := f.authorizeFollower()
 	if code != 0 {
 		f.conn.closeSession()
-	} else if refusal := f.checkFollower(f.ask.ReplicaID, f.ask.ReplicaEpoch); refusal != nil {
-		code, f.resp.ErrorCode = refusal.Code, refusal.Code
 	} else {
-		return true
+		refusal := f.checkFollower(f.ask.ReplicaID, f.ask.ReplicaEpoch)
+		if refusal == nil {
+			return true
+		}
+		code, f.resp.ErrorCode = refusal.Code, refusal.Code
 	}
 	f.listRequested(req, func(topicKey, *kmsg.FetchRequestTopicPartition) int16 { return code })
 	return false
@@ -293,8 +295,8 @@ func (f *fetchCall) fillEntry(out *kmsg.FetchResponseTopicPartition, r *replica.
 	}
 }
 
-// reportZstd adds a result that begins with zstd to the refusals. The client gets it, because some read zstd without
-// announcing that. The others stop at the batch and fetch it again, so it is then the first.
+// reportZstd tells `skiff doctor` of a result that begins with zstd. The client still gets the result, because some
+// read zstd without announcing that. The others stop at the batch and fetch it again, so it is then the first.
 func (c *call) reportZstd(result *replica.FetchResult, version int16) {
 	if h, err := recordbatch.Parse(result.Records); err == nil && h.Codec() == recordbatch.CodecZstd {
 		c.conn.refuse("a consumer gets zstd, but has not announced that it reads zstd",

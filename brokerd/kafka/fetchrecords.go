@@ -59,7 +59,7 @@ type responseRecords struct {
 
 	// regions are open until Release. They need no memory.
 	regions []*replica.Region
-	// placed has the regions of the response, by the records field that each stands for. placedBytes is their size.
+	// placed maps a records field of the response to the region that is sent in its place. placedBytes is their size.
 	placed      map[*[]byte]*replica.Region
 	placedBytes int
 }

@@ -216,7 +216,7 @@ func (pass readPass) repeat(ctx context.Context, req FetchRequest, w *waiter, re
 	defer cancel()
 	for {
 		if pass.complete {
-			cancel()
+			cancel() // ends the wait as MaxWait does; memory that is free now can still be reserved
 		}
 		if pass.needed > 0 {
 			req.Buffers.Release()
@@ -263,11 +263,12 @@ func (fs *fetchServer) readAll(req FetchRequest, first bool) readPass {
 		caller.silenceMax = silenceMax(fs.lagMax, fs.fetchWaitMax)
 	}
 	pass := readPass{results: make([]FetchResult, 0, len(req.Partitions))}
-	total, refused, short := 0, 0, false
+	// short is true once a read has got less memory than it asked for. needed is its least size if it got none.
+	total, needed, short := 0, 0, false
 	limit := readLimit{bytes: req.MaxBytes, atLeastOne: true, buffer: func(least, most int) []byte {
 		buf := req.Buffers.Get(least, most)
 		if short = len(buf) < most; buf == nil {
-			refused = least
+			needed = least
 		}
 		return buf
 	}}
@@ -290,7 +291,7 @@ func (fs *fetchServer) readAll(req FetchRequest, first bool) readPass {
 		pass.results = append(pass.results, res)
 	}
 	if total == 0 {
-		pass.needed = refused
+		pass.needed = needed
 	}
 	pass.complete = pass.complete || total >= min(req.MinBytes, req.MaxBytes) || short && total > 0
 	return pass

@@ -17,9 +17,10 @@ type reader struct {
 	firstPass bool
 	// committed is true for a consumer with read_committed.
 	committed bool
-	// anyReplica and near are those of FetchRequest, and silenceMax limits both.
+	// anyReplica and near are those of FetchRequest.
 	anyReplica bool
 	near       func(broker int32) bool
+	// silenceMax is how long a follower may be without contact with its leader and still serve consumers.
 	silenceMax time.Duration
 	// keepRegion is FetchRequest.KeepRegion for a consumer, and otherwise nil.
 	keepRegion func(*Region)

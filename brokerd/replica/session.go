@@ -238,7 +238,8 @@ func (s *Session) read(req FetchRequest, first bool) readPass {
 // got records move to the end of the list, so that a few busy partitions cannot fill every response.
 //
 // A consumer gets no result that only repeats offsets. As in Kafka, its partition with an error stays in the session,
-// because it does not send an unchanged position again. A follower does, so its partition leaves.
+// because it does not send an unchanged position again. A follower sends the position again after an error, so there
+// the partition leaves the session.
 func (s *Session) respond(results []FetchResult) []FetchResult {
 	var served []*sessionEntry
 	waiting, listed := s.active[:0], results[:0]

@@ -29,7 +29,7 @@ type whole struct {
 
 var (
 	quorumMember   = whole{dir: "quorum", name: "member", methodsMax: 60, outer: "Node", part: "votersConfig"}
-	replicaManager = whole{dir: "brokerd/replica", name: "Manager", methodsMax: 85, outer: "Config", part: "upkeep"}
+	replicaManager = whole{dir: "brokerd/replica", name: "Manager", methodsMax: 60, outer: "Config", part: "upkeep"}
 )
 
 // declarations holds the types and functions of a package, and the methods of its whole.
