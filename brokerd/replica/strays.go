@@ -228,7 +228,8 @@ func passedOver(c fsm.LocalPartition, img *fsm.Image) bool {
 	if old == nil || old.LeaderEpoch == c.New.LeaderEpoch {
 		return false
 	}
-	if old.AwaitingInventory || c.New.UncleanEpoch != c.New.LeaderEpoch {
+	// After a snapshot, one change can hold the unclean election and later ones.
+	if old.AwaitingInventory || c.New.UncleanEpoch <= old.LeaderEpoch {
 		return false
 	}
 	isDown := func(id int32) bool {

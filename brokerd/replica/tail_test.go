@@ -226,3 +226,13 @@ func TestOpeningALogAgainIsNoUncleanElection(t *testing.T) {
 		}
 	}
 }
+
+func TestASnapshotDoesNotHideAnUncleanElection(t *testing.T) {
+	old := fsm.Partition{Leader: 2, ISR: []int32{2}, LeaderEpoch: 5}
+	for unclean, want := range map[int32]bool{0: false, 5: false, 6: true, 7: true} {
+		now := fsm.Partition{Leader: 1, ISR: []int32{1}, LeaderEpoch: 7, UncleanEpoch: unclean}
+		if got := passedOver(fsm.LocalPartition{Old: &old, New: &now, NewLeaderEpoch: true}, nil); got != want {
+			t.Errorf("from leader epoch 5 to 7 with the unclean epoch %d: got %t, want %t", unclean, got, want)
+		}
+	}
+}
