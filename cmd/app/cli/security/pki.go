@@ -180,8 +180,8 @@ func (p *pkiFlags) newCA() *cobra.Command {
 	finish := false
 	cmd := &cobra.Command{
 		Use: "new-ca", Short: "Replace the CA without restarting a node", Args: session.NoArgs,
-		Long: `Replace the CA, because it expires or because a key was stolen. There are no revocation lists, so this
-is the only way to withdraw a certificate.
+		Long: `Replace the CA, because it expires or because its key was stolen. To withdraw a single certificate, use
+skiff pki deny.
 
 Run the three commands of the example. After each one, install the changed files on all nodes and
 clients, and wait until they are loaded. To withdraw a certificate without a replacement, remove its
