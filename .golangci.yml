@@ -3,6 +3,7 @@ version: "2"
 run:
   timeout: 30m # CI runs the linter at the lowest priority, beside the tests
   allow-parallel-runners: true # a test also runs the linter, possibly at the same time
+  build-tags: [invariants] # so that the linter shares the compiled packages of the tests
 
 linters:
   default: none
