@@ -115,8 +115,15 @@ func TestSecurityHasBounds(t *testing.T) {
 func TestExpiredTokensGoInBoundedBatches(t *testing.T) {
 	w := newWorld(t)
 	w.env.Defaults.Tokens = TokenDefaults{SecretKey: "k", MaxLifetime: time.Hour}
-	for range maxTokensPerRun + 1 {
-		commit(w, WithDryRun(CreateDelegationToken)(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{}), nil)
+	for range maxTokensPerRun + 1 { // commit would check the whole image each time
+		d := CreateDelegationToken(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{})
+		var err error
+		if w.img, _, err = fsm.FoldBatches(w.img, d.Batches, w.img.ControllerEpoch()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := fsm.Check(w.img); err != nil {
+		t.Fatal(err)
 	}
 	w.env.Now = w.env.Now.Add(2 * time.Hour)
 	for _, want := range []struct {

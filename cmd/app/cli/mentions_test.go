@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -44,12 +45,12 @@ func splitCommand(line string) []string {
 // checkCommandLine returns an error if a full command line is invalid.
 func checkCommandLine(line string) error {
 	words := splitCommand(line)[1:]
+	if _, rest, err := sharedTree().Find(words); err != nil || len(rest) == 0 {
+		return err // without a rest, only the command's name is mentioned
+	}
 	cmd, rest, err := Command().Find(words)
 	if err != nil {
 		return err
-	}
-	if len(rest) == 0 {
-		return nil // only the command's name is mentioned
 	}
 	cmd.InitDefaultHelpFlag()
 	if err := cmd.ParseFlags(rest); err != nil {
@@ -77,7 +78,7 @@ func findCommands(text string) (whole, begun []string) {
 // checkPrefix checks that the command and flags in a prefix exist. Words after a leaf command are treated as prose.
 func checkPrefix(begin string) error {
 	begin, flags, _ := strings.Cut(begin, " --")
-	cmd, rest, err := Command().Find(strings.Fields(begin)[1:])
+	cmd, rest, err := sharedTree().Find(strings.Fields(begin)[1:])
 	if err != nil {
 		return err
 	}
@@ -225,3 +226,6 @@ func TestEveryExampleParses(t *testing.T) {
 	}
 	walk(Command())
 }
+
+// sharedTree is for lookups only, because parsing stores the values of flags in the tree.
+var sharedTree = sync.OnceValue(Command)

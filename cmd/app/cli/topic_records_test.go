@@ -169,13 +169,13 @@ func TestConsumeSelectsByOffsetAndTime(t *testing.T) {
 		k.CreateTopic("orders", 1, 1, nil)
 		k.prints("consume orders", "")
 		k.run(seq(0, 4), "produce orders")
-		time.Sleep(time.Hour)
+		time.Sleep(6 * time.Minute)
 		k.run(seq(5, 9), "produce orders")
 		between := time.Now().Add(-time.Minute).Format(time.RFC3339)
 		for args, want := range map[string]string{
 			"": "0 1 2 3 4 5 6 7 8 9", "--from -2": "8 9", "--from -99 -n 1": "0",
 			"--from end": "", "--from 10": "", "--from 3 --until 5": "3 4",
-			"--from 30m": "5 6 7 8 9", "--until " + between: "0 1 2 3 4",
+			"--from 3m": "5 6 7 8 9", "--until " + between: "0 1 2 3 4",
 			"--from 8 --until 99": "8 9", "--from -3 --until -1": "7 8", "--follow -n 2": "0 1",
 		} {
 			k.prints("consume orders "+args, want)
@@ -333,15 +333,15 @@ func TestTrimDeletesOnlyOlderRecords(t *testing.T) {
 	withTopicTool(t, 1, func(t *testing.T, k topicTool) {
 		k.CreateTopic("orders", 2, 1, nil)
 		k.run(seq(0, 4), "produce orders -p 1")
-		time.Sleep(time.Hour)
+		time.Sleep(6 * time.Minute)
 		k.run(seq(5, 9), "produce orders -p 1")
 		k.ends("", "trim orders --before end --dry-run", exit.CodeOK, "nothing was changed")
 		k.prints("trim orders -p 1 --before 2 --yes -o json",
 			`[ { "topic": "orders", "partition": 1, "before": 0, "after": 2 } ]`)
 		k.prints("consume orders -n 1", "2")
-		k.run("", "trim orders --before 30m --yes")
+		k.run("", "trim orders --before 3m --yes")
 		k.prints("consume orders", "5 6 7 8 9")
-		k.ends("", "trim orders --before 30m", exit.CodeOK, "has no records before 30m")
+		k.ends("", "trim orders --before 3m", exit.CodeOK, "has no records before 3m")
 		k.ends("", "consume orders -p 1 --from 4", exit.CodeFailed, "orders-1 starts at offset 5")
 	})
 }
