@@ -287,7 +287,9 @@ tier1() {
 	go_test -p 1 -run "$smoke" "${smoke_packages[@]}" >"$results" &
 	# Under -short, package rapid divides the 100 cases of a model test by 5 and their 30 steps by 2. That misses faults.
 	# The linker and these tests spend much of their time in the garbage collector. Real nodes keep their own setting.
-	GOGC=400 RAPID_CHECKS=500 RAPID_STEPS=60 go_test_in_memory -short -skip "$smoke" ./... || status=1
+	# One more package than processors runs at a time, because some tests wait.
+	GOGC=400 RAPID_CHECKS=500 RAPID_STEPS=60 go_test_in_memory -short -skip "$smoke" \
+		-p $(($(getconf _NPROCESSORS_ONLN) + 1)) ./... || status=1
 	wait $! || status=1
 	cat "$results" && rm "$results"
 	return "$status"

@@ -115,16 +115,18 @@ func TestSecurityHasBounds(t *testing.T) {
 func TestExpiredTokensGoInBoundedBatches(t *testing.T) {
 	w := newWorld(t)
 	w.env.Defaults.Tokens = TokenDefaults{SecretKey: "k", MaxLifetime: time.Hour}
-	for range maxTokensPerRun + 1 { // commit would check the whole image each time
-		d := CreateDelegationToken(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{})
-		var err error
-		if w.img, _, err = fsm.FoldBatches(w.img, d.Batches, w.img.ControllerEpoch()); err != nil {
-			t.Fatal(err)
+	d := CreateDelegationToken(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{})
+	batch := d.Batches[0]
+	for i := range maxTokensPerRun { // copies, because each new token derives two keys
+		r := proto.CloneOf(batch.Records[0])
+		token := r.GetDelegationToken()
+		token.TokenId = fmt.Sprint("copy-", i)
+		for _, c := range token.GetCredentials() {
+			c.Name = token.GetTokenId()
 		}
+		batch.Records = append(batch.Records, r)
 	}
-	if err := fsm.Check(w.img); err != nil {
-		t.Fatal(err)
-	}
+	commit(w, d, nil)
 	w.env.Now = w.env.Now.Add(2 * time.Hour)
 	for _, want := range []struct {
 		more bool
