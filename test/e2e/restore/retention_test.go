@@ -65,7 +65,8 @@ func awaitLogged(t *testing.T, c *harness.Cluster, text string) {
 }
 
 // loseQuorumAfterRaisingRetention returns a cluster whose topics audit and clicks have records that only the brokers'
-// metadata keeps, and the command that restores the older snapshot. That snapshot lacks the topic late.
+// metadata keeps, and the command that restores the older snapshot. That snapshot lacks the topic late. The quorum nodes
+// are down, and their directories are empty.
 func loseQuorumAfterRaisingRetention(t *testing.T, o harness.Options) (c *harness.Cluster, command string) {
 	t.Helper()
 	o.Set = []string{"log.retention.check.interval.ms=100"} // the default is five minutes
@@ -84,7 +85,6 @@ func loseQuorumAfterRaisingRetention(t *testing.T, o harness.Options) (c *harnes
 		write(t, c, topic, 1000, 3*day)
 	}
 	destroyQuorum(t, c)
-	startEmpty(t, c)
 	return c, "snapshot restore " + file + " --replace --voters " + voters(c)
 }
 
@@ -101,6 +101,7 @@ func TestRestoreNamesTheWayWithoutLoss(t *testing.T) {
 	for _, name := range brokers {
 		c.Kill(name)
 	}
+	startEmpty(t, c) // after the kills, because a running broker would report its metadata to the new voters
 	const warning = "their disks may have newer metadata"
 	prints(t, c, command+" --dry-run", 0, warning, "skiff quorum recover --voters")
 	prints(t, c, command, 0, warning, "restart the new voters with empty directories", "skiff quorum recover --voters")
@@ -132,6 +133,7 @@ func TestRestoreNamesTheWayWithoutLoss(t *testing.T) {
 
 func TestRetentionCanBeRaisedBeforeTheConfirmation(t *testing.T) {
 	c, command := loseQuorumAfterRaisingRetention(t, harness.Options{Controllers: 1, Brokers: 1})
+	startEmpty(t, c)
 	prints(t, c, command+" --yes-go-back --dry-run", 0, "newer metadata is dropped: broker 1 has offset",
 		"!could not be asked")
 	prints(t, c, command+" --yes-go-back", 0, "quorum confirm --dry-run")
