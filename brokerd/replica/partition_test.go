@@ -173,6 +173,18 @@ func TestOldMetadataIsIgnored(t *testing.T) {
 	b.mustAppend(1)
 }
 
+// The metadata can overtake the controller's response. Here it has added broker 2 to the ISR again.
+func TestAnOldResponseToAProposalIsIgnored(t *testing.T) {
+	b := newTestReplica(t)
+	b.lead(5, 1)
+	old := b.epoch
+	b.lead(5, 1, 2)
+	b.proposalAccepted(isrProposal{}, []int32{1}, 5, old)
+	if !b.leader.isr.has(2) || b.partitionEpoch != b.epoch {
+		t.Fatalf("the ISR is %+v at partition epoch %d, want broker 2 in it at %d", b.leader.isr, b.partitionEpoch, b.epoch)
+	}
+}
+
 func TestAcksAllWaitsForTheISR(t *testing.T) {
 	b := newTestReplica(t)
 	b.lead(5, 1, 2)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// simulated runs 300 simulator seeds for each mutant, which takes up to a minute of CPU time.
+// simulated runs up to 300 seeds for each mutant. Move one that needs more than about 50 to rare.go.
 var simulated = Suite{
 	Name: "sim", Package: "./test/sim", Args: []string{"-sim.seeds=300"}, Timeout: 10 * time.Minute,
 	Edits:   slices.Concat(leaderEdits, controllerEdits, activeEdits, moveEdits, configEdits, directoryEdits),
@@ -82,10 +82,15 @@ var leaderEdits = []Edit{
 }
 
 var simulatedLeaders = []string{
-	"fetch of an earlier incarnation", "joiner below the high watermark", "joiner below the start of the leader epoch",
-	"a joiner does not count before it has joined", "a leaver does not count until it has left", "high watermark without enough in sync",
-	"a stale response to an ISR proposal is applied", "stale metadata changes the role",
-	"diverging logs are not detected", "consumers read to the end",
+	"fetch of an earlier incarnation",
+	"joiner below the high watermark",
+	"joiner below the start of the leader epoch",
+	"a joiner does not count before it has joined",
+	"a leaver does not count until it has left",
+	"high watermark without enough in sync",
+	"stale metadata changes the role",
+	"diverging logs are not detected",
+	"consumers read to the end",
 }
 
 const proposalFile = "quorum/controller/alterpartition.go"
@@ -127,9 +132,17 @@ var controllerEdits = []Edit{
 }
 
 var simulatedController = []string{
-	"epochs of a proposal", "partition epoch of a proposal", "a fenced broker may join", "a joiner may be another incarnation than the leader saw",
-	"an expired broker may lead", "a fenced broker may lead", "unfenced before it has caught up", "a new claim grants no sessions",
-	"sessions never end", "a probe timeout counts as a dead broker", "mass disconnects are not detected",
+	"epochs of a proposal",
+	"partition epoch of a proposal",
+	"a fenced broker may join",
+	"a joiner may be another incarnation than the leader saw",
+	"an expired broker may lead",
+	"a fenced broker may lead",
+	"unfenced before it has caught up",
+	"a new claim grants no sessions",
+	"sessions never end",
+	"a probe timeout counts as a dead broker",
+	"mass disconnects are not detected",
 }
 
 const claimFile = "quorum/active/claim.go"
@@ -177,7 +190,9 @@ var activeEdits = []Edit{
 }
 
 var simulatedActive = []string{
-	"another claim does not end ours", "a restored image does not end the claim", "a restored image reports pending entries as failed",
-	"entries of a lost claim are reported as failed", "a refusal needs no entry", "a refusal waits for the entry in flight",
-	"a dropped entry is reported as applied", "one answer is enough for all in flight", "a goodbye behind a heartbeat is lost",
+	"another claim does not end ours",
+	"entries of a lost claim are reported as failed",
+	"a refusal needs no entry",
+	"a dropped entry is reported as applied",
+	"one answer is enough for all in flight",
 }

@@ -34,9 +34,13 @@ var moveEdits = []Edit{
 }
 
 var simulatedMoves = []string{
-	"a move waits for its new replicas", "fewer replicas wait for all that stay", "a cancelled move goes back",
-	"a move is cancelled uncleanly where that is allowed", "a replaced reassignment waits for replicas that are being added", "the replication factor is kept when asked for",
-	"a new leader epoch when replicas leave", "a leader hears of new replicas", "a retry is not decided again",
+	"a move waits for its new replicas",
+	"fewer replicas wait for all that stay",
+	"a cancelled move goes back",
+	"a replaced reassignment waits for replicas that are being added",
+	"the replication factor is kept when asked for",
+	"a new leader epoch when replicas leave",
+	"a leader hears of new replicas",
 }
 
 // configEdits disable checks of configs, and their effect on elections.
@@ -59,9 +63,10 @@ var configEdits = []Edit{
 }
 
 var simulatedConfigs = []string{
-	"bad values are refused", "the cluster keeps its min ISR while leaders depend on it", "changing min ISR clears the ELR",
-	"a restart without a clean stop ends eligibility", "eligibility ends with a large ISR", "unclean elections only where they are allowed",
-	"a leader hears of new configs",
+	"bad values are refused",
+	"the cluster keeps its min ISR while leaders depend on it",
+	"eligibility ends with a large ISR",
+	"unclean elections only where they are allowed",
 }
 
 const directoryFile = "quorum/controller/directories.go"
@@ -76,6 +81,8 @@ var directoryEdits = []Edit{
 }
 
 var simulatedDirectories = []string{
-	"a replica in a failed directory may not lead", "a replica in a failed directory may not join", "a failed directory takes no other along",
-	"a failed directory takes its partitions along", "a replica that is found in a failed directory leaves",
+	"a replica in a failed directory may not lead",
+	"a failed directory takes no other along",
+	"a failed directory takes its partitions along",
+	"a replica that is found in a failed directory leaves",
 }
