@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests of one tier. The Makefile and .ci/run call it; docs/internals/testing.md explains the tiers.
 #
-#   test/run.sh test          tier 1: every package with -short, then the smoke tests
+#   test/run.sh test          tier 1: the packages with -short, without the suites of real clusters; and the smoke tests
 #   test/run.sh computing     tier 2: the tests that only compute; those outside test/ under the race detector
 #   test/run.sh race          tier 2: the other packages outside test/, under the race detector
 #   test/run.sh clusters      tier 2: the other suites of test/, which start processes
@@ -280,6 +280,10 @@ build_skiff() {
 	go build -tags "$TAGS" -o "$SKIFF_BIN" ./cmd/skiff
 }
 
+# Nearly all tests of these suites start processes, which -short forbids. Tier 1 leaves the suites to tier 2, because
+# linking them would take a tenth of its time.
+cluster_suites=(./test/{bench,compat,deploy,e2e}/... ./test/faults/{crash,torture} ./test/harness)
+
 # The smoke tests mostly wait, so they run beside the short tests. Their results follow at the end.
 tier1() {
 	local status=0 results
@@ -289,7 +293,7 @@ tier1() {
 	# The linker and these tests spend much of their time in the garbage collector. Real nodes keep their own setting.
 	# One more package than processors runs at a time, because some tests wait.
 	GOGC=400 RAPID_CHECKS=500 RAPID_STEPS=60 go_test_in_memory -short -skip "$smoke" \
-		-p $(($(getconf _NPROCESSORS_ONLN) + 1)) ./... || status=1
+		-p $(($(getconf _NPROCESSORS_ONLN) + 1)) $(except ./... "${cluster_suites[@]}") || status=1
 	wait $! || status=1
 	cat "$results" && rm "$results"
 	return "$status"
@@ -340,7 +344,7 @@ test)
 	export GOTESTSUM_JSONFILE=${GOTESTSUM_JSONFILE:-bin/test.json}
 	status=0
 	report tier1 || status=$?
-	go run ./test/harness/skipped <"$GOTESTSUM_JSONFILE"
+	go run ./test/harness/skipped "${cluster_suites[@]}" <"$GOTESTSUM_JSONFILE"
 	exit "$status"
 	;;
 stress) SHUFFLE=on report selected -failfast -count "${COUNT:-100}" ;;

@@ -112,6 +112,9 @@ func reach(t *testing.T, options func(seed uint64) Options, missing ...string) {
 // balancer does not run here.
 // Its moves are reassignments with other codes, and the removal of a broker begins with a drain.
 func TestRunsReachEveryKindOfElection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: searches many seeds to test the simulator itself")
+	}
 	t.Parallel()
 	reach(t, func(seed uint64) Options { return outages(seed, true) }, completeLog)
 	reach(t, func(seed uint64) Options { return DefaultOptions(seed).withRestore() }, restoreComplete, restoreForced)

@@ -39,6 +39,9 @@ func TestARunWithTransactionsIsAFunctionOfItsSeed(t *testing.T) {
 
 // Each check of I25 to I31 must find a deliberate bug.
 func TestThePlantedFaultsOfCoordinatorsAreFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: searches many seeds to test the simulator itself")
+	}
 	t.Parallel()
 	for plant, invariants := range map[Plant][]int{
 		ForgetAborts: {25}, ReadUndecided: {25}, MarkEarly: {26},

@@ -1,7 +1,7 @@
 // Command skipped reads the output of `go test -json`, and prints one line that says which tests were skipped and why.
 //
 // A reason that starts with "-short: " or names a make target means that another tier runs the test. These are only
-// counted. Every other reason, such as a missing program, is printed.
+// counted. Every other reason, such as a missing program, is printed. The arguments name the suites that did not run at all.
 package main
 
 import (
@@ -30,7 +30,7 @@ func main() {
 	if err != nil {
 		log.Fatalf("read the output of go test -json: %v", err)
 	}
-	fmt.Fprintln(os.Stdout, summary(reasons))
+	fmt.Fprintln(os.Stdout, summary(reasons)+leftOut(os.Args[1:]))
 }
 
 // countReasons returns the number of skipped tests for each reason. The reason is the last line that the test logged.
@@ -68,4 +68,13 @@ func summary(reasons map[string]int) string {
 		parts = append(parts, fmt.Sprintf("%d (%s)", reasons[reason], reason))
 	}
 	return "Skipped tests: " + strings.Join(parts, ", ") + "."
+}
+
+// leftOut returns a sentence about the suites, which are package patterns such as ./test/e2e/...
+func leftOut(suites []string) string {
+	if len(suites) == 0 {
+		return ""
+	}
+	names := strings.NewReplacer("./", "", "/...", "").Replace(strings.Join(suites, ", "))
+	return " These suites start real clusters, so make ci runs them in full: " + names + "."
 }

@@ -27,3 +27,12 @@ func TestSummaryNamesEveryReasonButCountsOtherTiersTogether(t *testing.T) {
 		t.Error("output that is cut off gives no error")
 	}
 }
+
+func TestSuitesThatDidNotRunAreNamed(t *testing.T) {
+	if got := leftOut([]string{"./test/e2e/...", "./test/harness"}); !strings.HasSuffix(got, ": test/e2e, test/harness.") {
+		t.Errorf("got %q", got)
+	}
+	if got := leftOut(nil); got != "" {
+		t.Errorf("without a suite: got %q", got)
+	}
+}
