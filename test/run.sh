@@ -147,7 +147,7 @@ suite() {
 	long/testssl) ## scan every port of the production setup (needs testssl.sh)
 		verbose 20m TestProductionSetup ./test/e2e/security -testssl "$(command -v testssl.sh || echo testssl)"
 		;;
-	long/image) ## test the container image (needs root, podman, docker-compose, kcat, a JDK, mvn and port 9092)
+	long/image) ## test the container image (needs root, podman, docker-compose 2, kcat, a JDK, mvn and port 9092)
 		make --no-print-directory image
 		go test -C packaging -count=1 -v -timeout 20m -run "${RUN:-.}" -skip '^TestRelease' ./test
 		;;
