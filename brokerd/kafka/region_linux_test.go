@@ -60,7 +60,8 @@ func fetchOver(t *testing.T, conn *wire.Conn, req *kmsg.FetchRequest) *kmsg.Fetc
 
 // The response has two regions, a partition with a few bytes and one with a buffer. A pipe gets no regions.
 func TestSendfileSendsTheSameResponse(t *testing.T) {
-	ts, _, _ := newSendfileServer(t)
+	// A client can have its response before the server has released the memory. A small budget would shorten the next one.
+	ts, _, _ := newSendfileServer(t, func(c *Config) { c.Limits.AnswerBytesMax = 256 << 20 })
 	first, second := ts.appendValue(t, 9, 0,
 		strings.Repeat("x", 40_000)), ts.appendValue(t, 9, 0, strings.Repeat("y", 700_000))
 	ts.appendValue(t, 9, 1, strings.Repeat("z", 5000))
