@@ -63,8 +63,8 @@ func TestProducerQuotaHoldsForAnyNumberOfConnections(t *testing.T) {
 	}
 }
 
-// reconnecting runs clients that open a new connection for each request, for 30 s.
-// Every second one does not read the response.
+// reconnecting runs clients that open a new connection for each request, for 30 s. Every second producer does not read
+// the response. All consumers do: the scheduler decides which of them gets the quota, so each must report its records.
 func reconnecting(ts *testServer, clients int, req kmsg.Request, received func(kmsg.Response)) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -76,7 +76,7 @@ func reconnecting(ts *testServer, clients int, req kmsg.Request, received func(k
 			for ctx.Err() == nil {
 				c := ts.pipe("PLAINTEXT")
 				stop := context.AfterFunc(ctx, func() { _ = c.Close() })
-				if _, err := c.Write(raw); err == nil && i%2 == 0 && (produce == nil || produce.Acks != 0) {
+				if _, err := c.Write(raw); err == nil && (produce == nil || i%2 == 0 && produce.Acks != 0) {
 					resp := req.ResponseKind()
 					if frame, err := wire.ReadFrame(c, 1<<30); err == nil && wire.ParseResponse(frame, resp, 1) == nil {
 						received(resp)
