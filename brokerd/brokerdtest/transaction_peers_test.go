@@ -33,8 +33,8 @@ func TestStuckTransactionsDoNotStarveTheVerificationOfOthers(t *testing.T) {
 			p.write(partition, "v")
 			wantError(t, "EndTxn", p.end(true), nil)
 			stuck = append(stuck, p.produceRequest(partition, "next"))
+			synctest.Wait() // the verifier's first connection is idle again, so the next producer opens no second one
 		}
-		synctest.Wait()
 		dials := c.dials.Load()
 		var running sync.WaitGroup
 		for _, req := range stuck {
@@ -43,8 +43,8 @@ func TestStuckTransactionsDoNotStarveTheVerificationOfOthers(t *testing.T) {
 					t.Errorf("a stuck producer got %v", err)
 				}
 			})
+			synctest.Wait() // verifications that arrive together can share a connection
 		}
-		synctest.Wait()
 		begun := time.Now()
 		if healthy.write(partition, "v"); time.Since(begun) > 200*time.Millisecond {
 			t.Errorf("the healthy producer waited for %s", time.Since(begun))
