@@ -321,6 +321,7 @@ func TestAConsumerReturnsToItsRack(t *testing.T) {
 		r := c.newReader()
 		r.wantFrom(c.near, time.Second)
 		wantError(c.t, "stop", c.Terminate(c.near), nil)
+		c.AwaitSame() // a write that waits while the leader epoch rises fails, and this producer would store it twice
 		r.wantFrom(c.leader, 10*time.Second)
 		if p := c.Partition(fsm.OffsetsTopic, 0); p.LeaderEpoch != 0 || len(p.ISR) != 2 {
 			c.t.Errorf("the coordinator's partition is %+v, want it in its first leader epoch", p)
