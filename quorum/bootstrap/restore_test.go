@@ -273,40 +273,27 @@ func TestRestoreResumesWhereverTheToolDied(t *testing.T) {
 // Init must refuse to complete a partly committed restore.
 func TestInitDoesNotEndARestore(t *testing.T) {
 	t.Parallel()
-	for left := 1; ; left++ {
-		finished, partly := false, false
-		synctest.Test(t, func(t *testing.T) {
-			c := quorumtest.Start(t, 3, nil)
-			tool := &dyingTool{left: left, dial: c.Net.Host("tool").Dial}
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			defer cancel()
-			_, err := bootstrap.Restore(ctx, c.Voters(), bootstrap.Restoration{Image: lost(t), Replace: true},
-				bootstrap.Options{Dial: tool.Dial, AttemptTimeout: time.Second})
-			finished = err == nil
-			time.Sleep(time.Second) // let the dead client's requests finish
-			formatted := 0
-			for _, n := range c.Nodes {
-				if n.Status().Formatted {
-					formatted++
-				}
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.Start(t, 3, nil)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		options := c.BootstrapOptions()
+		options.Progress = func(step string) {
+			if strings.HasPrefix(step, "committing on node 102") {
+				cancel()
 			}
-			if partly = formatted > 0 && formatted < len(c.Nodes); !partly {
-				return
-			}
-			_, err = initWith(t, c, c.Voters(), bootstrap.Options{})
-			wantRefused(t, err, "a restore of cluster")
-			var refused *exit.Error
-			if errors.As(err, &refused) && !strings.Contains(refused.Fix, "snapshot restore") {
-				t.Errorf("fix %q", refused.Fix)
-			}
-		})
-		if partly || t.Failed() {
-			return
 		}
-		if finished {
-			t.Fatal("no run ended between two commits")
+		_, err := bootstrap.Restore(ctx, c.Voters(), bootstrap.Restoration{Image: lost(t), Replace: true}, options)
+		if err == nil || !c.Nodes[0].Status().Formatted || c.Nodes[2].Status().Formatted {
+			t.Fatalf("the restore did not end between two commits: %v\n%s", err, c.Describe())
 		}
-	}
+		_, err = initWith(t, c, c.Voters(), bootstrap.Options{})
+		wantRefused(t, err, "a restore of cluster")
+		var refused *exit.Error
+		if errors.As(err, &refused) && !strings.Contains(refused.Fix, "snapshot restore") {
+			t.Errorf("fix %q", refused.Fix)
+		}
+	})
 }
 
 // One of three disks is lost, and the operator mistakenly runs a restore. It must be refused, because it would
