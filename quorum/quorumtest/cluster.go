@@ -294,7 +294,7 @@ func position(s quorum.Status) string {
 	return fmt.Sprintf("%s %d %s", s.Image.Lineage().ID, s.Image.NextOffset(), s.Image.Digest())
 }
 
-// Describe returns one status line per node.
+// Describe returns one status line per node, and the error of each node that has exited on its own.
 func (c *Cluster) Describe() string {
 	var b strings.Builder
 	for _, n := range c.Nodes {
@@ -305,6 +305,12 @@ func (c *Cluster) Describe() string {
 		s := n.Status()
 		fmt.Fprintf(&b, "%s: %s term %d, active %t, log %d, committed %d, snapshot %d, image %s, not ready %q\n",
 			n.Name, s.RaftState, s.Term, s.Active, s.LastIndex, s.CommitIndex, s.SnapshotIndex, position(s), s.NotReady)
+		select {
+		case err := <-n.done:
+			n.done <- err // for Crash and Ended
+			fmt.Fprintf(&b, "%s has exited: %v\n", n.Name, err)
+		default:
+		}
 	}
 	return b.String()
 }
