@@ -198,8 +198,13 @@ func (c *Cluster) Ended(n *Node) error {
 	}
 }
 
-// Stop stops every node.
+// Stop crashes all nodes in the same instant, so that the last ones hold no election.
 func (c *Cluster) Stop() {
+	var hosts []string
+	for _, n := range c.Running() {
+		hosts = append(hosts, n.Name)
+	}
+	c.Net.Kill(hosts...)
 	for _, n := range c.Nodes {
 		c.Crash(n)
 	}

@@ -169,13 +169,17 @@ func (n *Network) setPaused(host string, paused bool) {
 	}
 }
 
-// Kill simulates the death of the host's process. Its connections are reset, and dials are refused until it listens
-// again.
-func (n *Network) Kill(host string) {
+// Kill simulates the death of the hosts' processes, all in the same instant. Their connections are reset, and dials
+// are refused until they listen again.
+func (n *Network) Kill(hosts ...string) {
 	n.mu.Lock()
-	n.dead[host] = true
+	for _, host := range hosts {
+		n.dead[host] = true
+	}
 	n.mu.Unlock()
-	n.Reset(host)
+	for _, host := range hosts {
+		n.Reset(host)
+	}
 }
 
 // KillSeenBy is like Kill but resets only the connections to one peer.
