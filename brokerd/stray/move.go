@@ -35,7 +35,7 @@ func (s *Store) Put(id fsm.PartitionID, t Removal) (string, error) {
 	if err := s.renameAndSync(from, s.path(name.String())); err != nil {
 		return "", err
 	}
-	s.count(id, 1)
+	s.note(name, true)
 	return name.String(), nil
 }
 
@@ -69,7 +69,7 @@ func (s *Store) writeInfo(dir string, i info) error {
 // replaces an existing replica.
 func (s *Store) MoveBack(id fsm.PartitionID) (bool, error) {
 	s.mu.Lock()
-	n := s.known[id]
+	n := len(s.known[id])
 	s.mu.Unlock()
 	if n == 0 {
 		return false, nil
@@ -92,7 +92,7 @@ func (s *Store) MoveBack(id fsm.PartitionID) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		s.count(id, -1)
+		s.note(name, false)
 		s.forget(name)
 		s.logger.Info("replica moved back from stray/", "stray", name)
 		return true, nil
@@ -103,7 +103,7 @@ func (s *Store) MoveBack(id fsm.PartitionID) (bool, error) {
 // Newest returns the most recent stray of a partition, or false if it has no strays.
 func (s *Store) Newest(id fsm.PartitionID) (Name, bool, error) {
 	s.mu.Lock()
-	n := s.known[id]
+	n := len(s.known[id])
 	s.mu.Unlock()
 	if n == 0 {
 		return Name{}, false, nil

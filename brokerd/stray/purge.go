@@ -160,11 +160,11 @@ func (s *Store) Remove(n Name) error {
 		return nil
 	}
 	if disk.IsFull(err) { // even a rename can need a block
-		s.count(n.ID, -1)
+		s.note(n, false)
 		return s.do.removeAll(path)
 	}
 	if err == nil {
-		s.count(n.ID, -1)
+		s.note(n, false)
 		err = s.do.syncDir(filepath.Dir(path))
 	}
 	if err == nil {

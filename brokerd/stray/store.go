@@ -58,8 +58,9 @@ type Removal struct {
 	Topic Topic
 }
 
-// operations are the file system calls that modify the disk. Tests replace them to simulate crashes.
+// operations are the file system calls that tests replace, to simulate crashes and concurrent changes.
 type operations struct {
+	readDir   func(dir string) ([]fs.DirEntry, error)
 	writeFile func(path string, data []byte, perm fs.FileMode) error
 	chtimes   func(path string, access, change time.Time) error
 	rename    func(from, to string) error
@@ -69,7 +70,7 @@ type operations struct {
 }
 
 var onDisk = operations{
-	writeFile: disk.WriteFileAtomic, chtimes: os.Chtimes, rename: os.Rename,
+	readDir: os.ReadDir, writeFile: disk.WriteFileAtomic, chtimes: os.Chtimes, rename: os.Rename,
 	syncDir: disk.SyncDir, remove: os.Remove, removeAll: os.RemoveAll,
 }
 
@@ -83,8 +84,9 @@ type Store struct {
 
 	// mu guards the following.
 	mu sync.Mutex
-	// known caches the number of strays of each partition. It can be too high, because another process may purge.
-	known map[fsm.PartitionID]int
+	// known caches the strays of each partition, oldest first. It can have too many, because another process may purge.
+	// It must not have too few: MoveBack would miss a log.
+	known map[fsm.PartitionID][]Name
 	// changes is the result of Changes.
 	changes uint64
 	// topics caches the info files by directory name.
@@ -130,22 +132,28 @@ func (s *Store) Partitions() ([]fsm.PartitionID, error) {
 
 // names lists the strays, oldest first, and refreshes s.known.
 func (s *Store) names() ([]Name, error) {
-	entries, err := os.ReadDir(filepath.Join(s.dataDir, Dir))
+	before := s.Changes()
+	entries, err := s.do.readDir(filepath.Join(s.dataDir, Dir))
 	if err != nil {
 		return nil, fmt.Errorf("list strays: %w", err)
 	}
 	var list []Name
-	known := map[fsm.PartitionID]int{}
 	for _, e := range entries {
 		if n, err := ParseName(e.Name()); err == nil && e.IsDir() {
 			list = append(list, n)
-			known[n.ID]++
 		}
 	}
 	slices.SortFunc(list, Name.Compare)
+	known := map[fsm.PartitionID][]Name{}
+	for _, n := range list {
+		known[n.ID] = append(known[n.ID], n)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !maps.Equal(s.known, known) {
+	if s.changes != before {
+		return list, nil // s.known may be newer than this listing
+	}
+	if !maps.EqualFunc(s.known, known, slices.Equal) {
 		s.changes++ // changed by another process
 	}
 	s.known = known
@@ -232,12 +240,18 @@ func (s *Store) Inspect(n Name) (partlog.Summary, error) {
 	return partlog.Inspect(vfs.OSFS{}, s.path(n.String()))
 }
 
-func (s *Store) count(id fsm.PartitionID, by int) {
+// note records that this process has added or removed a stray. A listing may have seen that already.
+func (s *Store) note(n Name, exists bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.changes++
-	if s.known[id] += by; s.known[id] <= 0 {
-		delete(s.known, id)
+	names := slices.DeleteFunc(s.known[n.ID], func(other Name) bool { return other == n })
+	if exists {
+		names = append(names, n)
+		slices.SortFunc(names, Name.Compare)
+	}
+	if s.known[n.ID] = names; len(names) == 0 {
+		delete(s.known, n.ID)
 	}
 }
 

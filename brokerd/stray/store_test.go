@@ -213,6 +213,7 @@ func (s *Store) cut(n int) error {
 	}
 	was := s.do
 	s.do = operations{
+		readDir: os.ReadDir,
 		writeFile: func(path string, data []byte, perm fs.FileMode) error {
 			if err := left(); err != nil {
 				_ = os.WriteFile(path+".tmp", data[:len(data)/2], perm)
@@ -463,5 +464,46 @@ func TestADamagedInfoIsFound(t *testing.T) {
 		if _, err := decodeInfo(file[:n]); err == nil {
 			t.Fatalf("cut at %d was not found", n)
 		}
+	}
+}
+
+// The broker lists the strays in the background. If a listing made the store forget a stray, the partition would start
+// with an empty log when it is assigned again.
+func TestAConcurrentListingHidesNoStray(t *testing.T) {
+	put := func(t *testing.T, s *Store, offset int64) {
+		replica(t, s, testID, "x")
+		if _, err := s.Put(testID, taken(offset)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, overlap := range map[string]func(*testing.T, *Store){
+		"a stray is added during the listing": func(t *testing.T, s *Store) {
+			s.do.readDir = func(dir string) ([]fs.DirEntry, error) {
+				s.do = onDisk
+				defer put(t, s, 77)
+				return os.ReadDir(dir)
+			}
+			list(t, s)
+		},
+		"the listing sees the removal of an older stray first": func(t *testing.T, s *Store) {
+			put(t, s, 77)
+			put(t, s, 78)
+			s.do.rename = func(from, to string) error {
+				s.do = onDisk
+				defer list(t, s)
+				return os.Rename(from, to)
+			}
+			if err := s.Remove(list(t, s)[0].Name); err != nil {
+				t.Fatal(err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := open(t, t.TempDir())
+			overlap(t, s)
+			if moved, err := s.MoveBack(testID); !moved || err != nil || s.Any() {
+				t.Errorf("moved back: %t (%v); strays are left: %t", moved, err, s.Any())
+			}
+		})
 	}
 }
