@@ -32,10 +32,11 @@ func (s *Store) Put(id fsm.PartitionID, t Removal) (string, error) {
 	if err := s.do.chtimes(from, t.At, t.At); err != nil {
 		return "", fmt.Errorf("move %s to stray/: %w", from, err)
 	}
-	if err := s.renameAndSync(from, s.path(name.String())); err != nil {
+	err := s.renameAndSync(from, s.path(name.String()))
+	s.note(name, true) // after an error too, because only the sync may have failed
+	if err != nil {
 		return "", err
 	}
-	s.note(name, true)
 	return name.String(), nil
 }
 
@@ -43,8 +44,9 @@ func (s *Store) Put(id fsm.PartitionID, t Removal) (string, error) {
 //
 // It removes the newest segment first. A crash then leaves a shorter log and never one with a gap, which matters if the
 // replica is assigned to this broker again.
-func (s *Store) Delete(id fsm.PartitionID) error {
-	dir := s.PartitionDir(id)
+func (s *Store) Delete(id fsm.PartitionID) error { return s.deleteInPlace(s.PartitionDir(id)) }
+
+func (s *Store) deleteInPlace(dir string) error {
 	entries, err := os.ReadDir(dir) // sorted by name, so segments are in the order of their offsets
 	if err != nil {
 		return fmt.Errorf("delete replica: %w", err)

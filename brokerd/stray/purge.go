@@ -161,7 +161,7 @@ func (s *Store) Remove(n Name) error {
 	}
 	if disk.IsFull(err) { // even a rename can need a block
 		s.note(n, false)
-		return s.do.removeAll(path)
+		return s.deleteInPlace(path)
 	}
 	if err == nil {
 		s.note(n, false)
