@@ -187,18 +187,23 @@ func TimeText(ms int64) string {
 // clock, which may be ahead of this machine's.
 const maxClockSkew = time.Minute
 
+// ParseAsOf is like [ParseMoment], but rejects a time in the future.
+func ParseAsOf(moment string, now time.Time) (*quorumv1.AsOf, error) {
+	at, err := ParseMoment(moment, now)
+	if at.GetTimeMs() > now.Add(maxClockSkew).UnixMilli() {
+		return nil, exit.Usage("omit --as-of to see the current state",
+			"--as-of %s is in the future: the current time is %s", moment, TimeText(now.UnixMilli()))
+	}
+	return at, err
+}
+
 func (c *Cluster) readAsOf(
 	ctx context.Context, moment string,
 	read func(*client.Client, context.Context, string, *quorumv1.AsOf) (*fsm.Image, error),
 ) (r Result[*fsm.Image], _ error) {
-	now := time.Now()
-	at, err := ParseMoment(moment, now)
+	at, err := ParseAsOf(moment, time.Now())
 	if err != nil {
 		return r, err
-	}
-	if ms := at.GetTimeMs(); ms > now.Add(maxClockSkew).UnixMilli() {
-		return r, exit.Usage("omit --as-of to see the current state",
-			"--as-of %s is in the future: the current time is %s", moment, TimeText(now.UnixMilli()))
 	}
 	err = c.tryNodes(ctx, "metadata as of "+moment, func(address string) error {
 		r.Value, err = read(c.quorum, ctx, address, at)

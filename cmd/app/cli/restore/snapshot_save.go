@@ -20,6 +20,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
@@ -49,6 +50,7 @@ const statusTimeout = 5 * time.Second
 type saving struct {
 	session   *session.Session
 	from      string
+	asOf      session.Moment
 	dataDir   string
 	committed bool
 	overwrite bool
@@ -69,10 +71,13 @@ By default the snapshot comes from the active controller. It is verified while i
 FILE appears only when it is complete. If FILE is -, the snapshot goes to standard output; check the
 exit code before you use it.
 
+With --as-of, the snapshot has the metadata of an earlier moment, from the node's history.
+
 With --data-dir, the snapshot is read from the disk of a broker or a stopped quorum node. The disk
 is not modified. A quorum node's last log entries may be uncommitted. They are included unless you
 pass --committed.`,
 		Example: "  skiff snapshot save nightly.snapshot --controllers c1:9093\n  skiff snapshot save - | ssh backup 'cat > nightly.snapshot'\n" +
+			"  skiff snapshot save before.snapshot --as-of 2026-12-28T09:00:00Z\n" +
 			"  skiff snapshot save rescue.snapshot --data-dir /var/lib/skiff/quorum",
 		Args: session.OneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -85,6 +90,8 @@ pass --committed.`,
 	flags := cmd.Flags()
 	flags.StringVar(&save.from, "from", "",
 		"save from the quorum node at `HOST:PORT`, even if it lags (default: the active controller)")
+	flags.Var(&save.asOf, "as-of",
+		"save the state at an earlier `MOMENT`: a metadata offset, a time (RFC 3339), or a duration (15m means 15 minutes ago)")
 	flags.StringVar(&save.dataDir, "data-dir", "", "save from the data `DIRECTORY` of a broker or a stopped quorum node")
 	flags.BoolVar(&save.committed, "committed", false, "with --data-dir: omit entries that may be uncommitted")
 	flags.BoolVar(&save.overwrite, "overwrite", false, "replace FILE if it exists (follows symbolic links)")
@@ -94,6 +101,10 @@ pass --committed.`,
 func (s *saving) run(ctx context.Context, path string) error {
 	if s.from != "" && s.dataDir != "" {
 		return exit.Usage("pass only one of them", "--from and --data-dir cannot be combined")
+	}
+	if s.asOf != "" && s.dataDir != "" {
+		return exit.Usage("omit --data-dir: only a running quorum node reads its history",
+			"--as-of and --data-dir cannot be combined")
 	}
 	if s.committed && s.dataDir == "" {
 		return exit.Usage("omit --committed: a running node sends only committed metadata", "--committed requires --data-dir")
@@ -130,6 +141,8 @@ func (s *saving) fill(ctx context.Context, sink *snapshotSink) (saved, error) {
 	get := s.live
 	if s.dataDir != "" {
 		get = s.offline
+	} else if s.asOf != "" {
+		get = s.past
 	}
 	result, err := get(ctx, io.MultiWriter(sink, progress.Counter("saving", 0)))
 	if err != nil {
@@ -161,6 +174,47 @@ func (s *saving) live(ctx context.Context, sink io.Writer) (saved, error) {
 		Source: fmt.Sprintf("node %d at %s",
 			begin.GetNodeId(), source), ClusterID: begin.GetClusterId(), Lineage: lineageOf(begin).String(),
 		MetadataOffset: begin.GetNextMetadataOffset() - 1, KnownCommitted: begin.GetNextMetadataOffset() - 1,
+	}, nil
+}
+
+// past saves an earlier state from the history of a quorum node. It prints the time of the last change in that state,
+// because a node that lags answers a recent time with an older state.
+func (s *saving) past(ctx context.Context, sink io.Writer) (saved, error) {
+	at, err := inspect.ParseAsOf(string(s.asOf), time.Now())
+	if err != nil {
+		return saved{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.session.Timeout)
+	defer cancel()
+	c, source, err := s.source(ctx)
+	if err != nil {
+		return saved{}, err
+	}
+	defer c.Close()
+	img, err := c.ImageAsOf(ctx, source, at)
+	const fix = "`skiff history` shows the available offsets and times; no file was written"
+	switch refused, ok := errors.AsType[*client.Error](err); {
+	case ok && refused.Code == controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST:
+		return saved{}, exit.Failed(fix, "save the metadata as of %s: %s", s.asOf, refused.Message)
+	case err != nil:
+		return saved{}, saveError(source, err)
+	case img.ClaimOffset() < 0: // the empty or restored image that starts the history was not the state at that time
+		return saved{}, exit.Failed(fix,
+			"save the metadata as of %s: that is before the cluster was created or last restored", s.asOf)
+	}
+	fmt.Fprintf(s.stderr, "saving the metadata as of %s: its last change is from %s\n",
+		s.asOf, inspect.TimeText(img.LastBatchTimeMs()))
+	return writeImage(img, "the history of "+source, sink)
+}
+
+// writeImage writes a snapshot of img.
+func writeImage(img *fsm.Image, source string, sink io.Writer) (saved, error) {
+	if err := fsm.WriteSnapshot(img, sink); err != nil {
+		return saved{}, exit.Failed("free disk space, or save to another disk", "%v", err)
+	}
+	return saved{
+		Source: source, ClusterID: img.ClusterID(), Lineage: img.Lineage().ID.String(),
+		MetadataOffset: img.AppliedOffset(), KnownCommitted: img.AppliedOffset(),
 	}, nil
 }
 
@@ -249,17 +303,13 @@ func (s *saving) offline(_ context.Context, sink io.Writer) (saved, error) {
 	if s.committed {
 		img = from.committed
 	}
-	if err := fsm.WriteSnapshot(img, sink); err != nil {
-		return saved{}, exit.Failed("free disk space, or save to another disk", "%v", err)
-	}
 	if from.trouble != nil {
 		s.incomplete = fmt.Errorf("the disk could not be read beyond metadata offset %d: %w",
 			from.image.AppliedOffset(), from.trouble)
 	}
-	return saved{
-		Source: from.source, ClusterID: img.ClusterID(), Lineage: img.Lineage().ID.String(),
-		MetadataOffset: img.AppliedOffset(), KnownCommitted: from.committed.AppliedOffset(),
-	}, nil
+	result, err := writeImage(img, from.source, sink)
+	result.KnownCommitted = from.committed.AppliedOffset()
+	return result, err
 }
 
 // warn explains the risk if the disk has entries that may be uncommitted.
