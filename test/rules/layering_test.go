@@ -95,6 +95,7 @@ var layers = []string{
 	"cmd/app/node/config/configtest",
 	"cmd/app/image/env",
 	"cmd/app/text/advice",
+	"cmd/app/viabroker",
 	"cmd/app/inspect/sample",
 	"cmd/app/inspect/finding",
 	"cmd/app/inspect/explain",

@@ -8,11 +8,11 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/viabroker"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -106,11 +106,12 @@ func configChanges(verb string, words []string) ([]*controllerv1.ConfigChange, e
 
 // alterConfigs changes the configs of one resource. It does a dry run first, to warn about irreversible effects.
 func alterConfigs(s *session.Session, target configTarget, changes []*controllerv1.ConfigChange) session.Mutation {
+	resources := []*controllerv1.AlterConfigsResource{{Type: int32(target.kind), Name: target.name, Changes: changes}}
 	return session.Mutation{Verb: "change configs",
 		Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
 			req := &controllerv1.AlterConfigsRequest{
 				Context: session.RequestContext("AlterConfigs"), ValidateOnly: true,
-				Resources: []*controllerv1.AlterConfigsResource{{Type: int32(target.kind), Name: target.name, Changes: changes}},
+				Resources: resources,
 			}
 			resp, err := c.AlterConfigs(ctx, req)
 			if r := resp.GetDryRun(); slices.ContainsFunc(r.GetRecords(), inspect.ChangesCleanup) {
@@ -132,25 +133,12 @@ func alterConfigs(s *session.Session, target configTarget, changes []*controller
 			}
 			out.DryRun = resp.GetDryRun()
 			return out, err
-		}, SendViaBroker: func(ctx context.Context, b session.ViaBroker, validateOnly bool) (out session.Outcome, _ error) {
-			resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceType(target.kind), ResourceName: target.name}
-			for _, c := range changes {
-				op := kmsg.IncrementalAlterConfigOpSet
-				if c.GetOperation() == controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE {
-					op = kmsg.IncrementalAlterConfigOpDelete
-				}
-				resource.Configs = append(resource.Configs,
-					kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.GetKey(), Op: op, Value: c.Value})
+		}, SendViaBroker: func(ctx context.Context, b viabroker.Client, validateOnly bool) (out session.Outcome, _ error) {
+			resp, err := b.AlterConfigs(ctx, &controllerv1.AlterConfigsRequest{ValidateOnly: validateOnly, Resources: resources})
+			for _, r := range resp.GetResources() {
+				out.Items = append(out.Items, target.item(r.GetError()))
 			}
-			req := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validateOnly, Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
-			resp, err := req.RequestWith(ctx, b.Client)
-			if err != nil {
-				return out, err
-			}
-			for _, r := range resp.Resources {
-				out.Items = append(out.Items, target.item(session.ItemError(r.ErrorCode, r.ErrorMessage)))
-			}
-			return out, nil
+			return out, err
 		}}
 }
 

@@ -5,10 +5,10 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/cmd/app/viabroker"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -61,11 +61,12 @@ func topicAlter(s *session.Session) *cobra.Command {
 }
 
 func addPartitions(topic string, count int32) session.Mutation {
+	topics := []*controllerv1.GrowingTopic{{Name: topic, Count: count}}
 	return session.Mutation{Verb: "add partitions",
 		Send: func(ctx context.Context, c *client.Client, dryRun bool) (session.Outcome, error) {
 			resp, err := c.CreatePartitions(ctx, &controllerv1.CreatePartitionsRequest{
 				Context: session.RequestContext("CreatePartitions"), ValidateOnly: dryRun,
-				Topics: []*controllerv1.GrowingTopic{{Name: topic, Count: count}},
+				Topics: topics,
 			})
 			var out session.Outcome
 			for _, t := range resp.GetTopics() {
@@ -79,16 +80,11 @@ func addPartitions(topic string, count int32) session.Mutation {
 				err = advice.WithFix(advice.QuorumError("add partitions", err), "add the partitions in several smaller steps")
 			}
 			return out, err
-		}, SendViaBroker: func(ctx context.Context, b session.ViaBroker, validateOnly bool) (out session.Outcome, _ error) {
-			req := kmsg.NewPtrCreatePartitionsRequest()
-			req.ValidateOnly, req.Topics = validateOnly, []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: count}}
-			resp, err := req.RequestWith(ctx, b.Client)
-			if err != nil {
-				return out, err
+		}, SendViaBroker: func(ctx context.Context, b viabroker.Client, validateOnly bool) (out session.Outcome, _ error) {
+			resp, err := b.CreatePartitions(ctx, &controllerv1.CreatePartitionsRequest{ValidateOnly: validateOnly, Topics: topics})
+			for _, t := range resp.GetTopics() {
+				out.Items = append(out.Items, session.Item("topic "+t.GetName(), t.GetError()))
 			}
-			for _, t := range resp.Topics {
-				out.Items = append(out.Items, session.Item("topic "+t.Topic, session.ItemError(t.ErrorCode, t.ErrorMessage)))
-			}
-			return out, nil
+			return out, err
 		}}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/cmd/app/viabroker"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -173,7 +174,7 @@ func aclList(s *session.Session) *cobra.Command {
 			list := []listedACL{}
 			table := output.Rows{Head: []string{"id", "entry"}, Wide: []string{"id"}}
 			for _, filter := range filters {
-				resp, err := listACLs.RunAnywhere(s, cmd, &controllerv1.ListAclsRequest{Context: session.RequestContext("ListAcls"), Filter: filter}, session.ViaBroker.ListAcls)
+				resp, err := listACLs.RunAnywhere(s, cmd, &controllerv1.ListAclsRequest{Context: session.RequestContext("ListAcls"), Filter: filter}, viabroker.Client.ListAcls)
 				if err != nil {
 					return err
 				}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
+	"github.com/skiffmq/skiff/cmd/app/viabroker"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -167,7 +168,7 @@ func (a *ACLs) Add(ctx context.Context, cl *kgo.Client) ([]*metadatav1.AccessCon
 	if err != nil {
 		return nil, err
 	}
-	resp, err := session.ViaBroker{Client: cl}.CreateAcls(ctx, &controllerv1.CreateAclsRequest{Entries: entries})
+	resp, err := viabroker.Client{Kafka: cl}.CreateAcls(ctx, &controllerv1.CreateAclsRequest{Entries: entries})
 	if err != nil {
 		return nil, err
 	}
@@ -183,7 +184,7 @@ func (a *ACLs) List(ctx context.Context, cl *kgo.Client) (entries []*metadatav1.
 	filters, err := expandACLs(&a.flags, aclFlags{}, (*aclFlags).filters)
 	for i := 0; err == nil && i < len(filters); i++ {
 		var resp *controllerv1.ListAclsResponse
-		resp, err = session.ViaBroker{Client: cl}.ListAcls(ctx, &controllerv1.ListAclsRequest{Filter: filters[i]})
+		resp, err = viabroker.Client{Kafka: cl}.ListAcls(ctx, &controllerv1.ListAclsRequest{Filter: filters[i]})
 		entries = append(entries, resp.GetEntries()...)
 	}
 	return entries, err
@@ -195,7 +196,7 @@ func (a *ACLs) Remove(ctx context.Context, cl *kgo.Client) error {
 	if err != nil {
 		return err
 	}
-	out, err := removeACLs(ctx, session.ViaBroker{Client: cl}, filters, false)
+	out, err := removeACLs(ctx, viabroker.Client{Kafka: cl}, filters, false)
 	if err != nil {
 		return err
 	}

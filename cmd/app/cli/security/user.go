@@ -17,6 +17,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/cmd/app/viabroker"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -115,7 +116,7 @@ func userList(s *session.Session) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			resp, err := listScram.RunAnywhere(s, cmd, &controllerv1.ListScramCredentialsRequest{
 				Context: session.RequestContext("ListScramCredentials"), Names: args,
-			}, session.ViaBroker.ListScramCredentials)
+			}, viabroker.Client.ListScramCredentials)
 			if err != nil {
 				return err
 			}

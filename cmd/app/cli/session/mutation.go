@@ -16,6 +16,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/cmd/app/viabroker"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -28,7 +29,7 @@ type Mutation struct {
 	Send func(ctx context.Context, c *client.Client, dryRun bool) (Outcome, error)
 	// SendViaBroker, if not nil, replaces send when only brokers were specified. The user then needs only the rights that
 	// Kafka's tools need. It can validate, but --dry-run needs the details that only the quorum returns.
-	SendViaBroker func(ctx context.Context, b ViaBroker, validateOnly bool) (Outcome, error)
+	SendViaBroker func(ctx context.Context, b viabroker.Client, validateOnly bool) (Outcome, error)
 }
 
 // Outcome is the result of a mutation or of its dry run.
@@ -127,7 +128,7 @@ func (s *Session) send(cmd *cobra.Command, what Mutation, dryRun bool) (out Outc
 	progress.Update(output.Task{Name: what.Verb}) // even a drain is a single request, so only its duration is known
 	if what.SendViaBroker != nil && s.OnlyBrokers() {
 		err = s.WithAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) (err error) {
-			out, err = what.SendViaBroker(ctx, ViaBroker{Client: admin.Kafka}, dryRun)
+			out, err = what.SendViaBroker(ctx, viabroker.Client{Kafka: admin.Kafka}, dryRun)
 			return err
 		})
 		return out, err
