@@ -16,8 +16,9 @@ type Quota struct {
 	Entity []QuotaPart `json:"entity"`
 	Key    string      `json:"key"`
 	Value  float64     `json:"value"`
-	// Clients is Entity in words.
-	Clients string `json:"-"`
+	// Of is Entity as the metadata has it, and Clients is Entity in words.
+	Of      fsm.QuotaEntity `json:"-"`
+	Clients string          `json:"-"`
 }
 
 // QuotaPart is one component of a quota entity. Name is nil for the default entity.
@@ -28,7 +29,7 @@ type QuotaPart struct {
 
 // QuotaOf converts a quota of the metadata.
 func QuotaOf(q fsm.Quota) Quota {
-	out := Quota{Key: q.Key, Value: q.Value, Clients: q.Entity.String()}
+	out := Quota{Key: q.Key, Value: q.Value, Of: q.Entity, Clients: q.Entity.String()}
 	for _, p := range q.Entity.Proto() {
 		out.Entity = append(out.Entity, QuotaPart{Type: p.GetType(), Name: p.Name})
 	}

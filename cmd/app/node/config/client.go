@@ -20,6 +20,8 @@ type Client struct {
 	Protocol string
 	// SASL is nil unless Protocol uses SASL.
 	SASL kgosasl.Mechanism
+	// User is the name that SASL logs in with. It is empty for a token, whose owner only the brokers have.
+	User string
 	// BrokerTLS and QuorumTLS are nil for plaintext.
 	BrokerTLS, QuorumTLS *tlsfiles.Store
 	// QuorumError is set if the file has no credentials for the quorum. Brokers can still be used.
@@ -67,48 +69,55 @@ func ReadProperties(path string) (map[string]string, error) {
 
 // ClientOf is like LoadClient for the keys of the file at path. As in Java, the login can also be in the section
 // KafkaClient of a JAAS file that a variable such as KAFKA_OPTS names.
-func ClientOf(path string, values map[string]string, environ []string) (_ *Client, err error) {
+func ClientOf(path string, values map[string]string, environ []string) (*Client, error) {
 	c := &Client{Protocol: strings.ToUpper(cmp.Or(values["security.protocol"], "PLAINTEXT"))}
 	if _, ok := ProtocolIDs[c.Protocol]; !ok {
 		return nil, fmt.Errorf("security.protocol is %q, want PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", c.Protocol)
 	}
 	if strings.HasPrefix(c.Protocol, "SASL_") {
-		if c.SASL, err = clientLogin(values, JAASFile(environ)); err != nil {
+		jaas, err := clientLogin(values, JAASFile(environ))
+		if err != nil {
 			return nil, err
+		}
+		if c.SASL, err = jaas.Client(values["sasl.mechanism"]); err != nil {
+			return nil, err
+		}
+		if !strings.EqualFold(jaas.Options["tokenauth"], "true") {
+			c.User = jaas.Options["username"]
 		}
 	}
 	return c, c.openTLS(path, values)
 }
 
-func clientLogin(values map[string]string, jaasPath string) (kgosasl.Mechanism, error) {
+func clientLogin(values map[string]string, jaasPath string) (none sasl.JAAS, _ error) {
 	if values["sasl.mechanism"] != "" && values["sasl.jaas.config"] == "" && jaasPath != "" {
 		return loginFromFile(jaasPath, values["sasl.mechanism"])
 	}
 	if values["sasl.mechanism"] == "" || values["sasl.jaas.config"] == "" {
-		return nil, errors.New("SASL needs sasl.mechanism and sasl.jaas.config")
+		return none, errors.New("SASL needs sasl.mechanism and sasl.jaas.config")
 	}
 	jaas, err := sasl.ParseJAAS(values["sasl.jaas.config"])
 	if err != nil {
-		return nil, fmt.Errorf("sasl.jaas.config: %w", err)
+		return none, fmt.Errorf("sasl.jaas.config: %w", err)
 	}
-	return jaas.Client(values["sasl.mechanism"])
+	return jaas, nil
 }
 
-func loginFromFile(path, mechanism string) (kgosasl.Mechanism, error) {
+func loginFromFile(path, mechanism string) (none sasl.JAAS, _ error) {
 	data, err := ReadBounded(path)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	sections, err := sasl.ParseJAASFile(string(data))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return none, fmt.Errorf("%s: %w", path, err)
 	}
 	for _, jaas := range sections["KafkaClient"] {
 		if jaas.Module == sasl.LoginModule(mechanism) {
-			return jaas.Client(mechanism)
+			return jaas, nil
 		}
 	}
-	return nil, fmt.Errorf("%s has no section KafkaClient with the login module of %s", path, mechanism)
+	return none, fmt.Errorf("%s has no section KafkaClient with the login module of %s", path, mechanism)
 }
 
 // openTLS loads the certificates. A file that uses TLS never causes a plaintext connection to the quorum, unless it

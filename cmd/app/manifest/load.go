@@ -1,0 +1,131 @@
+package manifest
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"gopkg.in/yaml.v3"
+
+	"github.com/skiffmq/skiff/internal/exit"
+)
+
+const (
+	// inputBytesMax limits all files together. 100,000 topics and 100,000 ACLs need about 25 MiB.
+	inputBytesMax = 64 << 20
+	// depthMax limits the nesting of directories, because symbolic links can form a loop.
+	depthMax = 16
+)
+
+// Load reads files, directories with all YAML files below them, and "-" for stdin. A file can have several documents,
+// and each counts as a file. The error names the first mistake, with its file and line.
+func Load(paths []string, stdin io.Reader) (*Manifest, error) {
+	p := &parser{m: newManifest(), bytesLeft: inputBytesMax, nodesLeft: nodesMax}
+	for _, path := range paths {
+		files, err := []string{path}, error(nil)
+		if info, _ := os.Stat(path); path != "-" && info != nil && info.IsDir() {
+			if files, err = filesBelow(path, depthMax); err == nil && len(files) == 0 {
+				err = fmt.Errorf("%s has no file that ends in .yaml or .yml", path)
+			}
+		}
+		for i := 0; i < len(files) && err == nil; i++ {
+			err = p.open(files[i], stdin)
+		}
+		if err != nil {
+			return nil, exit.Usage("correct the input; nothing was changed (docs/operate/metadata-as-code.md has the format)", "%w", err)
+		}
+	}
+	return p.m, nil
+}
+
+// filesBelow skips hidden names, such as .git and the ..data of a mounted ConfigMap. It follows links, because --prune
+// would remove what a skipped file lists.
+func filesBelow(dir string, depth int) (files []string, _ error) {
+	if depth == 0 {
+		return nil, fmt.Errorf("%s is more than %d directories deep; is there a loop of symbolic links?", dir, depthMax)
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), ".") {
+			continue
+		}
+		path := filepath.Join(dir, e.Name())
+		info, err := os.Stat(path)
+		if err != nil {
+			return nil, err
+		}
+		if ext := strings.ToLower(filepath.Ext(path)); info.IsDir() {
+			below, err := filesBelow(path, depth-1)
+			if err != nil {
+				return nil, err
+			}
+			files = append(files, below...)
+		} else if ext == ".yaml" || ext == ".yml" {
+			files = append(files, path)
+		}
+	}
+	return files, nil
+}
+
+func (p *parser) open(path string, stdin io.Reader) error {
+	if path == "-" {
+		p.file, p.dir = "stdin", "."
+		return p.read(stdin)
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	p.file, p.dir = path, filepath.Dir(path)
+	return p.read(f)
+}
+
+// An export begins with firstLine and ends with lastLine. Without them, a pipe that broke or a full disk would leave a
+// valid file with fewer ACLs, or with half of a number.
+const (
+	firstLine = "# Written by skiff export."
+	lastLine  = "# End of the export."
+)
+
+// syntaxError matches the start of the YAML library's errors.
+var syntaxError = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
+
+func (p *parser) read(r io.Reader) error {
+	data, err := io.ReadAll(io.LimitReader(r, p.bytesLeft+1))
+	if err != nil {
+		return fmt.Errorf("read %s: %w", p.file, err)
+	}
+	if p.bytesLeft -= int64(len(data)); p.bytesLeft < 0 {
+		return fmt.Errorf("%s: the input is larger than %d MiB", p.file, inputBytesMax>>20)
+	}
+	if bytes.Count(data, []byte(firstLine)) > bytes.Count(data, []byte(lastLine)) {
+		return fmt.Errorf("%s:%d: the export is incomplete: it has the line %q but not the line %q; export again, or remove both",
+			p.file, bytes.Count(data, []byte("\n"))+1, firstLine, lastLine)
+	}
+	decoder, documents := yaml.NewDecoder(bytes.NewReader(data)), 0
+	for p.err == nil {
+		var document yaml.Node
+		switch err := decoder.Decode(&document); {
+		case errors.Is(err, io.EOF) && documents == 0:
+			return fmt.Errorf("%s:1: the input is empty; expected at least one of %s", p.file, join(AllKinds))
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			place := strings.Replace(syntaxError.ReplaceAllString(err.Error(), ":$1: "), "::", ":1:", 1)
+			return fmt.Errorf("%s%s", p.file, place)
+		case document.Content[0].Tag != "!!null":
+			p.document(document.Content[0])
+			documents++
+		}
+	}
+	return p.err
+}

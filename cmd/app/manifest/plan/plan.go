@@ -1,0 +1,277 @@
+// Package plan computes the steps that make a cluster match a manifest. It is pure.
+//
+// A plan depends only on the manifest and the present state, and each step is one atomic change. So a run that stops
+// after any step needs no cleanup: the next plan has the remaining steps.
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skiffmq/skiff/cmd/app/manifest"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
+)
+
+// Action is the kind of a step.
+type Action string
+
+// The actions.
+const (
+	Move        Action = "move"
+	Configure   Action = "configure"
+	Grow        Action = "grow"
+	Create      Action = "create"
+	SetQuota    Action = "set-quota"
+	AddDeny     Action = "add-deny"
+	Undelete    Action = "undelete"
+	AddAllow    Action = "add-allow"
+	RemoveAllow Action = "remove-allow"
+	RemoveDeny  Action = "remove-deny"
+	SetPassword Action = "set-password"
+	Delete      Action = "delete"
+)
+
+// order is the order of the steps.
+//
+//   - Replicas come before a higher min.insync.replicas, and before new partitions, which copy the replication factor.
+//   - The cluster's retention and a topic's denies are back before its records are.
+//   - A topic is undeleted before its producers get their ACLs, with which they might auto-create it.
+//   - No state between two ACL steps allows more than the old or the new ACLs do.
+//   - Deletions come last, so that any failure prevents them.
+var order = []Action{
+	Move, Configure, Grow, Create, SetQuota, AddDeny, Undelete, AddAllow, RemoveAllow, RemoveDeny, SetPassword, Delete,
+}
+
+// Plan is the difference between a manifest and a cluster.
+type Plan struct {
+	Steps []*Step `json:"steps"`
+	// Skipped are the differences that remain.
+	Skipped []Skipped `json:"skipped"`
+	// Unlisted names the objects that stay although no file lists them, such as "topic orders".
+	Unlisted []string `json:"unlisted"`
+	// Prunable counts the objects that --prune would remove.
+	Prunable int `json:"prunable"`
+}
+
+// StepID identifies a step in its plan.
+type StepID struct {
+	Action Action `json:"action"`
+	// Name is the object in words.
+	Name string `json:"object"`
+}
+
+// Step changes one object.
+type Step struct {
+	StepID
+	// At is empty for an object that is pruned.
+	At      manifest.Position `json:"at,omitempty"`
+	Changes []*Change         `json:"changes"`
+	// Object is a key of [manifest.Manifest.At], or an [fsm.ScramID].
+	Object fmt.Stringer `json:"-"`
+	// Items are the step's part of the request to the controller, such as a CreatableTopic. A password has none yet.
+	Items []proto.Message `json:"-"`
+	// AfterUndelete is set if the topic exists only after an earlier step.
+	AfterUndelete bool `json:"-"`
+	// Together is set for the steps that must be in one request; see [builder.groupConfigs].
+	Together bool `json:"-"`
+}
+
+// Equal reports whether two steps make the same changes with the same risks. Salts and new replicas may differ.
+func (s *Step) Equal(other *Step) bool {
+	same := func(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+	return s.StepID == other.StepID && (s.Action != Delete || proto.Equal(s.Items[0], other.Items[0])) &&
+		slices.EqualFunc(s.Changes, other.Changes, func(a, b *Change) bool {
+			return a.Key == b.Key && same(a.Old, b.Old) && same(a.New, b.New) && a.Risk == b.Risk
+		})
+}
+
+// Change is one value of an object. Old is nil for a new value, and New for a removed one.
+type Change struct {
+	Key string  `json:"key"`
+	Old *string `json:"old"`
+	New *string `json:"new"`
+	// Risk says why the change needs a confirmation, or is empty.
+	Risk string `json:"risk,omitempty"`
+	// Loss is set if the change can remove records.
+	Loss *Loss `json:"loss,omitempty"`
+	// Warning says why a config has no effect.
+	Warning string `json:"warning,omitempty"`
+	// Author is left for the caller to set: who caused the difference, and when.
+	Author *Author `json:"author,omitempty"`
+}
+
+// Loss describes the records that a change can remove.
+type Loss struct {
+	// Topics have these records. If Incomplete is set, there may be more such topics.
+	Topics     []string `json:"-"`
+	Incomplete bool     `json:"-"`
+	// RecordsMax is left for the caller to set. It is an upper bound, or nil if that is unknown.
+	RecordsMax *int64 `json:"records_max"`
+}
+
+// Author is an event of the history.
+type Author struct {
+	Principal      string `json:"principal"`
+	Address        string `json:"client_address"`
+	Time           string `json:"time"`
+	MetadataOffset int64  `json:"metadata_offset"`
+}
+
+// Skipped is a difference that the plan does not remove.
+type Skipped struct {
+	Name   string            `json:"object"`
+	At     manifest.Position `json:"at,omitempty"`
+	Reason string            `json:"reason"`
+	// Next is the operator's next step.
+	Next string `json:"next"`
+	// Author is left for the caller to set. Step is the step that is impossible.
+	Author *Author `json:"author,omitempty"`
+	Step   *Step   `json:"-"`
+}
+
+// Refusal is the controller's answer to a dry run.
+type Refusal struct{ Reason, Next string }
+
+// Options configure [Build].
+type Options struct {
+	// Prune removes the unlisted ACLs, quotas and configs in the manifest's scopes.
+	Prune bool
+	// SetPasswords also sets the passwords of existing users.
+	SetPasswords bool
+	// Lenient turns a difference that cannot be removed from an error into [Plan.Skipped].
+	Lenient bool
+	// Refused has the steps to skip.
+	Refused map[StepID]Refusal
+	// Caller is nil if no ACL limits the caller.
+	Caller *Caller
+	// Defaults is called only if a change of configs could be a risk. It lacks the brokers that do not respond.
+	Defaults func() map[int32]Defaults
+}
+
+// builder holds the state of one call of Build.
+type builder struct {
+	Options
+	want *manifest.Manifest
+	have *manifest.State
+	plan *Plan
+	// after has the configs after the plan, and load the replicas of each broker.
+	after map[fsm.ConfigResource]map[string]string
+	load  map[int32]int
+	err   error
+}
+
+// Build returns the plan. It fails if the manifest asks for something impossible, such as fewer partitions.
+func Build(want *manifest.Manifest, have *manifest.State, o Options) (*Plan, error) {
+	b := &builder{
+		Options: o, want: want, have: have, after: maps.Clone(have.Configs),
+		plan: &Plan{Steps: []*Step{}, Skipped: []Skipped{}, Unlisted: []string{}},
+	}
+	b.serverAndGroupConfigs()
+	b.topics()
+	b.users()
+	b.acls()
+	b.quotas()
+	b.assessConfigs()
+	b.groupConfigs()
+	slices.SortStableFunc(b.plan.Steps, func(x, y *Step) int { return cmp.Compare(x.rank(), y.rank()) })
+	return b.plan, b.err
+}
+
+func (s *Step) rank() int {
+	rank := slices.Index(order, s.Action)
+	switch {
+	case s.AfterUndelete:
+		return slices.Index(order, Undelete)*len(order) + 1 + rank
+	case s.Together:
+		return rank*len(order) - 1
+	}
+	return rank * len(order)
+}
+
+func (b *builder) step(action Action, object fmt.Stringer, changes ...*Change) *Step {
+	s := &Step{StepID: StepID{action, object.String()}, At: b.want.At[object], Object: object, Changes: changes}
+	if r, ok := object.(fsm.ConfigResource); ok && manifest.KindOf(r) == manifest.Topics {
+		s.AfterUndelete = action != Undelete && b.have.Topics[r.Name].Deleted
+	}
+	return s
+}
+
+// add appends a step, and reports false if the controller has refused it before.
+func (b *builder) add(s *Step, items ...proto.Message) bool {
+	if r, refused := b.Refused[s.StepID]; refused {
+		b.skip(s, r.Next, "%s", r.Reason)
+		return false
+	}
+	s.Items, b.plan.Steps = items, append(b.plan.Steps, s)
+	return true
+}
+
+func (b *builder) skip(s *Step, next, format string, args ...any) {
+	b.plan.Skipped = append(b.plan.Skipped,
+		Skipped{Name: s.Name, At: s.At, Reason: fmt.Sprintf(format, args...), Next: next, Step: s})
+}
+
+// impossible fails the plan, or skips the step if the plan is lenient.
+func (b *builder) impossible(s *Step, next, format string, args ...any) {
+	if b.Lenient {
+		b.skip(s, next, format, args...)
+	} else if b.err == nil {
+		b.err = exit.Usage(next, "%s: %s: %s; nothing was changed", s.At, s.Name, fmt.Sprintf(format, args...))
+	}
+}
+
+// prunes reports whether the plan removes an unlisted object.
+func (b *builder) prunes(object fmt.Stringer) bool {
+	covered := b.want.Covers(object)
+	if covered && !b.Prune {
+		b.plan.Prunable++
+	}
+	return covered && b.Prune
+}
+
+// Risks returns the changes that need a confirmation, with their steps.
+func (p *Plan) Risks() (steps []*Step, changes []*Change) {
+	for _, s := range p.Steps {
+		for _, c := range s.Changes {
+			if c.Risk != "" {
+				steps, changes = append(steps, s), append(changes, c)
+			}
+		}
+	}
+	return steps, changes
+}
+
+// differences compares the values of one object.
+func differences(old, now map[string]string) (changes []*Change) {
+	for key, value := range now {
+		if was, had := old[key]; !had {
+			changes = append(changes, &Change{Key: key, New: &value})
+		} else if was != value {
+			changes = append(changes, &Change{Key: key, Old: &was, New: &value})
+		}
+	}
+	for key, was := range old {
+		if _, has := now[key]; !has {
+			changes = append(changes, &Change{Key: key, Old: &was})
+		}
+	}
+	slices.SortFunc(changes, func(a, b *Change) int { return cmp.Compare(a.Key, b.Key) })
+	return changes
+}
+
+// union returns the keys of two maps, sorted.
+func union[K comparable, V any](a, b map[K]V, compare func(K, K) int) []K {
+	keys := slices.Collect(maps.Keys(a))
+	for k := range b {
+		if _, both := a[k]; !both {
+			keys = append(keys, k)
+		}
+	}
+	slices.SortFunc(keys, compare)
+	return keys
+}

@@ -1,0 +1,252 @@
+package remote
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/manifest"
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/cmd/app/viabroker"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
+	"github.com/skiffmq/skiff/internal/exit"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+)
+
+// describedMax is the number of resources in one DescribeConfigs. The response has 2 KiB for each topic.
+const describedMax = 1000
+
+// brokerRights are the operations that a broker grants the caller (KIP-430).
+type brokerRights struct {
+	cluster authorizer.Operations
+	topics  map[string]authorizer.Operations
+}
+
+// readBrokers uses only Kafka's protocol, so it also works with Apache Kafka.
+func (r *Remote) readBrokers(ctx context.Context, q query) error {
+	r.state.Partial = true
+	err := r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) error {
+		return a.ReadCurrent(ctx, func() error { return r.describeCluster(ctx, a) })
+	})
+	for _, k := range q.kinds {
+		if err != nil {
+			break
+		}
+		switch k {
+		case manifest.Cluster:
+			err = r.describeConfigs(ctx, []fsm.ConfigResource{fsm.BrokerResource("")})
+		case manifest.Brokers, manifest.Groups:
+			err = r.readConfigsOf(ctx, k, q)
+		case manifest.Topics:
+			err = r.readTopics(ctx, q)
+		case manifest.Quotas:
+			err = r.readQuotas(ctx)
+		case manifest.ACLs:
+			err = r.withAdmin(ctx, r.readACLs)
+		case manifest.Users:
+			err = r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) error {
+				resp, err := viabroker.Client{Kafka: a.Kafka}.ListScramCredentials(ctx, nil)
+				r.addUsers(resp)
+				return refusedRead("list the users", err)
+			})
+		}
+	}
+	return err
+}
+
+// refusedRead adds the next step to a broker's refusal.
+func refusedRead(what string, err error) error {
+	if _, refused := errors.AsType[*kerr.Error](err); !refused {
+		return err
+	}
+	return exit.Failed("ask for the right, or use fewer kinds and names, as in `skiff export --kind topics --prefix team-a.`",
+		"%s: %s", what, advice.KafkaMessage(err, ""))
+}
+
+func (r *Remote) describeCluster(ctx context.Context, a *inspect.Admin) error {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeClusterAuthorizedOperations, req.IncludeFencedBrokers = true, true
+	resp, err := req.RequestWith(ctx, a.Kafka)
+	if err != nil {
+		return err
+	}
+	r.rights = brokerRights{authorizer.Operations(resp.ClusterAuthorizedOperations), map[string]authorizer.Operations{}}
+	for _, b := range resp.Brokers {
+		r.state.Brokers[b.NodeID] = manifest.Broker{Rack: *cmp.Or(b.Rack, new("")), Open: !b.IsFenced}
+	}
+	return kerr.ErrorForCode(resp.ErrorCode)
+}
+
+// readTopics lists the moves before and after the topics, so that it misses none that starts or ends in between.
+func (r *Remote) readTopics(ctx context.Context, q query) error {
+	r.Warn("through a broker, this command sees only the topics that you may describe")
+	r.state.MovesHidden = !r.rights.cluster.Has(authorizer.Describe)
+	targets := map[inspect.PartitionID][]int32{}
+	var resp *kmsg.MetadataResponse
+	err := r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) (err error) {
+		if err = r.listMoves(ctx, a, targets); err == nil {
+			resp, err = (&kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: q.changes}).RequestWith(ctx, a.Kafka)
+		}
+		return cmp.Or(err, r.listMoves(ctx, a, targets))
+	})
+	if err != nil {
+		return err
+	}
+	var resources []fsm.ConfigResource
+	for _, t := range resp.Topics {
+		name := *cmp.Or(t.Topic, new(""))
+		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
+			return advice.ItemError("topic "+name, err)
+		}
+		live := manifest.LiveTopic{ID: t.TopicID, Internal: t.IsInternal}
+		slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
+		for _, p := range t.Partitions {
+			if target, moves := targets[inspect.PartitionID{Topic: name, Partition: p.Partition}]; moves {
+				p.Replicas = target
+			}
+			live.Partitions = append(live.Partitions, manifest.Partition{Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR})
+		}
+		r.state.Topics[name], r.rights.topics[name] = live, authorizer.Operations(t.AuthorizedOperations)
+		if !live.Internal && q.configs(fsm.TopicResource(name)) {
+			resources = append(resources, fsm.TopicResource(name))
+		}
+	}
+	return r.describeConfigs(ctx, resources)
+}
+
+func (r *Remote) listMoves(ctx context.Context, a *inspect.Admin, targets map[inspect.PartitionID][]int32) error {
+	if r.state.MovesHidden {
+		return nil
+	}
+	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, a.Kafka)
+	if err != nil {
+		return err
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			targets[inspect.PartitionID{Topic: t.Topic, Partition: p.Partition}] = without(p.Replicas, p.RemovingReplicas)
+		}
+	}
+	return kerr.ErrorForCode(resp.ErrorCode)
+}
+
+// readConfigsOf reads the configs of brokers or of groups.
+func (r *Remote) readConfigsOf(ctx context.Context, k manifest.Kind, q query) error {
+	var all []fsm.ConfigResource
+	for id := range r.state.Brokers {
+		all = append(all, fsm.BrokerResource(fmt.Sprint(id)))
+	}
+	if k == manifest.Groups && q.scoped != nil {
+		err := r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) error {
+			req := &kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeGroupConfig)}}
+			resp, err := req.RequestWith(ctx, a.Kafka)
+			if err != nil {
+				return err
+			} else if resp.Version == 0 {
+				return exit.Failed("leave out that kind", "%w", unsupportedKind{k, "that needs Kafka 4.1 or later"})
+			}
+			for _, g := range resp.ConfigResources {
+				all = append(all, fsm.GroupResource(g.Name))
+			}
+			return refusedRead("list the groups that have configs", kerr.ErrorForCode(resp.ErrorCode))
+		})
+		if err != nil {
+			return err
+		}
+	}
+	needed := map[fsm.ConfigResource]bool{}
+	for i, resource := range slices.Concat(q.named, all) {
+		if manifest.KindOf(resource) == k && (i < len(q.named) || q.scoped != nil && q.scoped(resource)) {
+			needed[resource] = true
+		}
+	}
+	for id, b := range r.state.Brokers {
+		if needed[fsm.BrokerResource(fmt.Sprint(id))] && !b.Open {
+			return exit.Failed("start it, pass --controllers, or leave out the kind brokers",
+				"broker %d is down, and only it can describe its configs", id)
+		}
+	}
+	return r.describeConfigs(ctx, slices.SortedFunc(maps.Keys(needed), manifest.CompareResources))
+}
+
+// ownSources has the source of the configs that a resource has itself.
+var ownSources = map[manifest.Kind]kmsg.ConfigSource{
+	manifest.Cluster: kmsg.ConfigSourceDynamicDefaultBrokerConfig, manifest.Brokers: kmsg.ConfigSourceDynamicBrokerConfig,
+	manifest.Topics: kmsg.ConfigSourceDynamicTopicConfig, manifest.Groups: kmsg.ConfigSourceGroupConfig,
+}
+
+func (r *Remote) describeConfigs(ctx context.Context, resources []fsm.ConfigResource) error {
+	for chunk := range slices.Chunk(resources, describedMax) {
+		err := r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) error {
+			resp, err := describeRequest(chunk...).RequestWith(ctx, a.Kafka)
+			if err != nil {
+				return err
+			}
+			for _, described := range resp.Resources {
+				resource := fsm.ConfigResource{Type: metadatav1.ConfigResourceType(described.ResourceType), Name: described.ResourceName}
+				if err := kerr.ErrorForCode(described.ErrorCode); err != nil {
+					return refusedRead(fmt.Sprint("read the configs of ", resource), err)
+				}
+				own, source := map[string]string{}, ownSources[manifest.KindOf(resource)]
+				for _, c := range described.Configs {
+					if c.Source == source {
+						own[c.Name] = strings.TrimSpace(*cmp.Or(c.Value, new("")))
+					}
+				}
+				r.state.Configs[resource] = own
+			}
+			if i := slices.IndexFunc(chunk, func(c fsm.ConfigResource) bool { return r.state.Configs[c] == nil }); i >= 0 {
+				return fmt.Errorf("the DescribeConfigs response lacks %s", chunk[i])
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func describeRequest(resources ...fsm.ConfigResource) *kmsg.DescribeConfigsRequest {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for _, r := range resources {
+		req.Resources = append(req.Resources,
+			kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceType(r.Type), ResourceName: r.Name})
+	}
+	return req
+}
+
+func (r *Remote) readACLs(ctx context.Context, a *inspect.Admin) error {
+	const matchAny = 1
+	resp, err := viabroker.Client{Kafka: a.Kafka}.ListAcls(ctx, &controllerv1.ListAclsRequest{
+		Filter: &controllerv1.AclFilter{ResourceType: matchAny, PatternType: matchAny, Operation: matchAny, Permission: matchAny},
+	})
+	if errors.Is(err, kerr.SecurityDisabled) {
+		return exit.Failed(advice.ForError(err), "%w", unsupportedKind{manifest.ACLs, "the brokers have no authorizer"})
+	}
+	for _, entry := range resp.GetEntries() {
+		acl, _ := fsm.ACLFromProto(entry) // only an id can be invalid, and there is none
+		r.state.ACLs[acl] = true
+	}
+	return refusedRead("list the ACLs", err)
+}
+
+func (r *Remote) readQuotas(ctx context.Context) error {
+	ctx, cancel := r.timed(ctx)
+	defer cancel()
+	quotas, err := r.Cluster.Quotas(ctx, r.image)
+	for _, q := range quotas {
+		r.addQuota(q.Of, q.Key, q.Value)
+	}
+	return err
+}

@@ -1,0 +1,110 @@
+package remote
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/manifest"
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// readQuorum reads one image. Only a super user gets quotas and users with it. The public image shows them as empty, so
+// other callers ask for them separately.
+func (r *Remote) readQuorum(ctx context.Context, q query) error {
+	ctx, cancel := r.timed(ctx)
+	defer cancel()
+	has := func(k manifest.Kind) bool { return slices.Contains(q.kinds, k) }
+	var read inspect.Result[*fsm.Image]
+	var err error
+	r.unrestricted = has(manifest.Quotas) || has(manifest.Users) || q.changes && has(manifest.ACLs)
+	if r.unrestricted {
+		read, err = r.Cluster.FullImageAt(ctx, q.asOf)
+		r.unrestricted = !client.IsDenial(err) || q.asOf != ""
+	}
+	if !r.unrestricted {
+		read, err = r.Cluster.ImageAt(ctx, q.asOf)
+	}
+	if err != nil {
+		return err
+	}
+	if len(read.Warnings) > 0 { // old metadata would give a wrong plan, or a file that prunes the newest objects
+		return exit.Failed("`skiff quorum status` shows whether a controller is active", "%s", read.Warnings[0])
+	}
+	r.image = read.Value
+	r.readImage()
+	if !r.unrestricted && has(manifest.Users) {
+		resp, err := r.Cluster.QuorumClient().ListScramCredentials(ctx,
+			&controllerv1.ListScramCredentialsRequest{Context: r.Context("ListScramCredentials")})
+		if err != nil {
+			return advice.QuorumError("list the users", err)
+		}
+		r.addUsers(resp)
+	}
+	if !r.unrestricted && has(manifest.Quotas) {
+		return r.readQuotas(ctx)
+	}
+	return nil
+}
+
+func (r *Remote) readImage() {
+	img, s := r.image, r.state
+	resources := []fsm.ConfigResource{fsm.BrokerResource("")}
+	for b := range img.Brokers() {
+		s.Brokers[b.ID] = manifest.Broker{Rack: b.Rack, Open: b.Active() && b.AcceptsReplicas()}
+		resources = append(resources, fsm.BrokerResource(fmt.Sprint(b.ID)))
+	}
+	for c := range img.Controllers() {
+		resources = append(resources, fsm.BrokerResource(fmt.Sprint(c.ID)))
+	}
+	for id := range img.ConfiguredGroups() {
+		resources = append(resources, fsm.GroupResource(id))
+	}
+	for t := range img.Topics() {
+		live := manifest.LiveTopic{ID: t.ID(), Internal: fsm.IsInternalTopic(t.Name())}
+		for _, p := range t.Partitions() {
+			live.Partitions = append(live.Partitions,
+				manifest.Partition{Leader: p.Leader, Replicas: without(p.Replicas, p.Removing), ISR: p.ISR})
+		}
+		s.Topics[t.Name()], resources = live, append(resources, fsm.TopicResource(t.Name()))
+	}
+	for _, resource := range resources {
+		s.Configs[resource] = map[string]string{}
+		for _, e := range img.Configs(resource) {
+			s.Configs[resource][e.Key] = strings.TrimSpace(e.Value)
+		}
+	}
+	for a := range img.ACLs() {
+		s.ACLs[a.Binding()] = true
+	}
+	for q := range img.Quotas() {
+		r.addQuota(q.Entity, q.Key, q.Value)
+	}
+	for c := range img.ScramCredentials() {
+		s.Users[manifest.UserName(c.User)] = append(s.Users[manifest.UserName(c.User)], c.Mechanism)
+	}
+}
+
+func without(ids, removed []int32) []int32 {
+	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(removed, id) })
+}
+
+func (r *Remote) addQuota(entity fsm.QuotaEntity, key string, value float64) {
+	if r.state.Quotas[entity] == nil {
+		r.state.Quotas[entity] = map[string]float64{}
+	}
+	r.state.Quotas[entity][key] = value
+}
+
+func (r *Remote) addUsers(resp *controllerv1.ListScramCredentialsResponse) {
+	for _, c := range resp.GetCredentials() {
+		name := manifest.UserName(c.GetName())
+		r.state.Users[name] = append(r.state.Users[name], fsm.ScramMechanism(c.GetMechanism()))
+	}
+}

@@ -1,0 +1,189 @@
+// Package remote connects a manifest to a running cluster: it reads the state, completes a plan, and sends its steps.
+//
+// It uses the quorum if the [inspect.Cluster] has its addresses, and a broker otherwise. Both check the caller's rights
+// as for any other command. The cluster's timeout applies to each request.
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/manifest"
+	"github.com/skiffmq/skiff/cmd/app/manifest/plan"
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+)
+
+// Remote is one run of export or apply. It is not safe for concurrent use.
+type Remote struct {
+	Cluster *inspect.Cluster
+	// Warn receives each warning.
+	Warn func(text string)
+	// Progress receives the number of finished steps. phase says what happens to them.
+	Progress func(phase string, done, total int)
+	// Context returns the context of a new request to the controller.
+	Context func(kind string) *controllerv1.RequestContext
+	// Credential salts the password of a user.
+	Credential func(manifest.User, fsm.ScramID) (*controllerv1.ScramUpsertion, error)
+
+	// image is the metadata of the last read from the quorum, and state the result of the last read.
+	image *fsm.Image
+	state *manifest.State
+	// unrestricted is set if the quorum has treated the caller as a super user.
+	unrestricted bool
+	// rights are the caller's, according to a broker.
+	rights brokerRights
+}
+
+// query says what to read. For a broker, that decides which rights the caller needs.
+type query struct {
+	kinds []manifest.Kind
+	// configs reports whether the configs of a topic are needed.
+	configs func(fsm.ConfigResource) bool
+	// named are the groups and brokers that are needed, and scoped selects more of them. scoped may be nil.
+	named  []fsm.ConfigResource
+	scoped func(fsm.ConfigResource) bool
+	asOf   string
+	// changes is set if the state is for a plan.
+	changes bool
+}
+
+// unsupportedKind is returned when the brokers cannot list a kind for any caller.
+type unsupportedKind struct {
+	kind manifest.Kind
+	why  string
+}
+
+func (e unsupportedKind) Error() string { return fmt.Sprintf("cannot list the %s: %s", e.kind, e.why) }
+
+func (r *Remote) read(ctx context.Context, q query) error {
+	r.state = manifest.NewState()
+	if r.Cluster.HasQuorum() {
+		return r.readQuorum(ctx, q)
+	}
+	return r.readBrokers(ctx, q)
+}
+
+// Export returns the manifest of a scope, now or at the moment asOf. If lenient is set, it takes a kind out of the scope
+// that the brokers cannot list, such as ACLs without an authorizer. A denial is always an error.
+func (r *Remote) Export(ctx context.Context, scope manifest.Scope, asOf string, lenient bool) (*manifest.Manifest, error) {
+	covers := func(resource fsm.ConfigResource) bool { return scope.Covers(resource) }
+	err := r.read(ctx, query{kinds: scope.Kinds, configs: covers, scoped: covers, asOf: asOf})
+	if missing, ok := errors.AsType[unsupportedKind](err); ok && lenient {
+		r.Warn(fmt.Sprintf("the scope of this export lacks a kind: %v", missing))
+		scope.Kinds = slices.DeleteFunc(slices.Clone(scope.Kinds), func(k manifest.Kind) bool { return k == missing.kind })
+		return r.Export(ctx, scope, asOf, lenient)
+	} else if err != nil {
+		return nil, err
+	}
+	if asOf == "" {
+		return r.state.Export(scope, nil), nil
+	}
+	return r.state.Export(scope, new(r.image.AppliedOffset())), nil
+}
+
+// Options configure [Remote.Plan].
+type Options struct {
+	Prune, SetPasswords bool
+	// Check only compares, and finds the authors of the differences. It needs no right to change anything.
+	Check bool
+}
+
+// Plan reads the cluster and returns the steps, after a dry run of each. If the cluster would refuse a step, Plan
+// fails. In an undo it skips that step instead.
+func (r *Remote) Plan(ctx context.Context, m *manifest.Manifest, o Options) (*plan.Plan, error) {
+	if o.Prune && m.Unscoped != "" {
+		return nil, exit.Usage("begin it with `scope: {kinds: [topics, acls], prefix: team-a.}`, or leave out --prune",
+			"%s: --prune needs a scope in each file, which says what it may remove; nothing was changed", m.Unscoped)
+	}
+	q := query{kinds: m.Kinds, named: slices.Collect(maps.Keys(m.Configs)), changes: true}
+	q.configs = func(resource fsm.ConfigResource) bool {
+		return m.Configs[resource] != nil && !m.Topics[resource.Name].Absent
+	}
+	if o.Prune {
+		q.scoped = func(resource fsm.ConfigResource) bool { return m.Covers(resource) }
+	}
+	if err := r.read(ctx, q); err != nil {
+		return nil, err
+	}
+	options := plan.Options{
+		Prune: o.Prune, SetPasswords: o.SetPasswords, Lenient: o.Check || m.IsUndo(),
+		Refused: map[plan.StepID]plan.Refusal{}, Defaults: r.defaults(ctx),
+	}
+	var p *plan.Plan
+	var err error
+	if !o.Check {
+		p, err = r.validPlan(ctx, m, options)
+	} else if p, err = plan.Build(m, r.state, options); err == nil {
+		r.findAuthors(ctx, p)
+	}
+	if err == nil {
+		r.countRecords(ctx, p)
+	}
+	return p, err
+}
+
+// validPlan plans again after a refusal, because a skipped step can make another one a risk.
+func (r *Remote) validPlan(ctx context.Context, m *manifest.Manifest, o plan.Options) (*plan.Plan, error) {
+	o.Caller = r.caller()
+	if err := r.foreseeUndeletes(ctx, m, o.Refused); err != nil {
+		return nil, err
+	}
+	for {
+		p, err := plan.Build(m, r.state, o)
+		if err == nil {
+			err = r.saltPasswords(m, p)
+		}
+		if err != nil {
+			return nil, err
+		}
+		refused, err := r.validate(ctx, p)
+		switch {
+		case err != nil:
+			return nil, err
+		case len(refused) == 0:
+			return p, nil
+		case !o.Lenient:
+			return nil, failure(refused, "nothing was changed")
+		}
+		for _, f := range refused {
+			o.Refused[f.step.StepID] = plan.Refusal{Reason: f.err.GetMessage(), Next: advice.ForCode(f.err.GetCode())}
+		}
+	}
+}
+
+func (r *Remote) saltPasswords(m *manifest.Manifest, p *plan.Plan) error {
+	for _, s := range p.Steps {
+		if id, ok := s.Object.(fsm.ScramID); ok {
+			credential, err := r.Credential(m.Users[manifest.UserName(id.User)], id)
+			if err != nil {
+				return exit.Usage("supply the password, or remove its key from the file",
+					"%s: user %s: %w; nothing was changed", s.At, id.User, err)
+			}
+			s.Items = append(s.Items, credential)
+		}
+	}
+	return nil
+}
+
+// timed returns the context of one request.
+func (r *Remote) timed(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, r.Cluster.Config().Timeout)
+}
+
+// withAdmin calls do for one request to the brokers.
+func (r *Remote) withAdmin(ctx context.Context, do func(context.Context, *inspect.Admin) error) error {
+	ctx, cancel := r.timed(ctx)
+	defer cancel()
+	warnings, err := r.Cluster.WithAdminAt(ctx, r.image, do)
+	for _, text := range warnings {
+		r.Warn(text)
+	}
+	return err
+}

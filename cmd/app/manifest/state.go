@@ -1,0 +1,132 @@
+package manifest
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// State is what the caller has read of a cluster. It has at least the objects that an export or a plan needs.
+type State struct {
+	// Topics includes the internal ones. If Partial is set, there may be more that the caller may not describe.
+	Topics  map[string]LiveTopic
+	Partial bool
+	// MovesHidden is set if the caller may not list the moves. A partition that moves then has too many replicas.
+	MovesHidden bool
+	Brokers     map[int32]Broker
+	// Configs has an element for each resource that was read. Skiff has no config that is a secret.
+	Configs map[fsm.ConfigResource]map[string]string
+	ACLs    map[fsm.ACL]bool
+	Quotas  map[fsm.QuotaEntity]map[string]float64
+	Users   map[UserName][]fsm.ScramMechanism
+}
+
+// LiveTopic is a topic of the cluster.
+type LiveTopic struct {
+	ID       fsm.UUID
+	Internal bool
+	// Deleted means that the topic does not exist, and that an undelete would give it this state.
+	Deleted    bool
+	Partitions []Partition
+}
+
+// Partition is the assignment of a partition. During a move, Replicas is the target.
+type Partition struct {
+	Leader        int32
+	Replicas, ISR []int32
+}
+
+// Broker is a registered broker. It is Open if it can get new replicas now.
+type Broker struct {
+	Rack string
+	Open bool
+}
+
+// NewState returns the state of an empty cluster.
+func NewState() *State {
+	return &State{
+		Topics: map[string]LiveTopic{}, Brokers: map[int32]Broker{}, Configs: map[fsm.ConfigResource]map[string]string{},
+		ACLs: map[fsm.ACL]bool{}, Quotas: map[fsm.QuotaEntity]map[string]float64{}, Users: map[UserName][]fsm.ScramMechanism{},
+	}
+}
+
+// Factors returns the fewest and the most replicas of a partition.
+func (t LiveTopic) Factors() (least, most int32) {
+	for i, p := range t.Partitions {
+		n := int32(len(p.Replicas))
+		if most = max(most, n); i == 0 || n < least {
+			least = n
+		}
+	}
+	return least, most
+}
+
+// Export returns the manifest of the objects in a scope. With asOf, the metadata offset of a past state, topics have ids.
+func (s *State) Export(scope Scope, asOf *int64) *Manifest {
+	m := newManifest()
+	m.Kinds, m.Scopes, m.AsOf = scope.Kinds, []Scope{scope}, asOf
+	for r := range s.Configs {
+		if scope.Covers(r) {
+			s.exportResource(m, r)
+		}
+	}
+	for a := range s.ACLs {
+		if why := whyInvalid(a); scope.Covers(a) && why != "" {
+			m.Omitted = append(m.Omitted, fmt.Sprintf("the ACL %q: %s", a, why))
+		} else if scope.Covers(a) {
+			m.ACLs[a] = true
+		}
+	}
+	for entity, limits := range s.Quotas {
+		if scope.Covers(entity) && !Listable(entity) {
+			m.Omitted = append(m.Omitted, fmt.Sprintf("the quota of %s: a file cannot have the name %s", entity, defaultName))
+		} else if scope.Covers(entity) {
+			m.Quotas[entity] = limits
+		}
+	}
+	for name, has := range s.Users {
+		if scope.Covers(name) && len(has) == 1 {
+			m.Users[name] = User{Mechanism: has[0]}
+		} else if scope.Covers(name) {
+			m.Users[name] = User{}
+		}
+	}
+	slices.Sort(m.Omitted)
+	return m
+}
+
+// Listable reports whether a file can name the entity of a quota.
+func Listable(e fsm.QuotaEntity) bool {
+	return e.User.Name != defaultName && e.ClientID.Name != defaultName
+}
+
+func (s *State) exportResource(m *Manifest, r fsm.ConfigResource) {
+	live, isTopic := s.Topics[r.Name], KindOf(r) == Topics
+	if isTopic && live.Internal {
+		return
+	}
+	configs := map[string]string{}
+	for key, value := range s.Configs[r] {
+		switch err := CheckConfig(r, key, value); {
+		case err == nil:
+			configs[key] = value
+		case !ofMoves(key):
+			m.Omitted = append(m.Omitted, fmt.Sprintf("%s of %s: %v", key, r, err))
+		}
+	}
+	if isTopic || len(configs) > 0 {
+		m.Configs[r] = configs
+	}
+	if isTopic {
+		least, most := live.Factors()
+		t := Topic{Partitions: int32(len(live.Partitions)), ReplicationFactor: most}
+		if s.MovesHidden {
+			t.ReplicationFactor = least
+		}
+		if m.AsOf != nil {
+			t.ID = live.ID
+		}
+		m.Topics[r.Name] = t
+	}
+}
