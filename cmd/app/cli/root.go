@@ -1,5 +1,5 @@
 // Package cli assembles the skiff command line from its sub-packages, which are cut by noun. Each imports only those
-// after it: run, diagnose, brokers, restore, voters, data, security, profiles, session.
+// after it: run, diagnose, brokers, restore, voters, manifests, data, security, profiles, session.
 //
 // A command is a function that takes the session, in the file of its noun: `skiff topic create` is in data/topic.go.
 // A long command has a file of its own, such as data/topic_undelete.go.
@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/cli/brokers"
 	"github.com/skiffmq/skiff/cmd/app/cli/data"
 	"github.com/skiffmq/skiff/cmd/app/cli/diagnose"
+	"github.com/skiffmq/skiff/cmd/app/cli/manifests"
 	"github.com/skiffmq/skiff/cmd/app/cli/profiles"
 	"github.com/skiffmq/skiff/cmd/app/cli/restore"
 	"github.com/skiffmq/skiff/cmd/app/cli/run"
@@ -56,7 +57,7 @@ func Command() *cobra.Command {
 		append(daemons(), run.UpCommand(), run.NodeCommand(), run.ContainerCommand(), kubernetesCommand())...)
 	addHelpGroup(root, "Use a cluster:",
 		consoleCommand(), data.TopicCommand(), data.GroupCommand(), data.TxnCommand(),
-		configCommand(), security.QuotaCommand())
+		configCommand(), security.QuotaCommand(), manifests.ExportCommand(), manifests.ApplyCommand())
 	addHelpGroup(root, "Secure a cluster:",
 		security.PKICommand(), security.UserCommand(), security.ACLCommand(), security.TokenCommand(),
 		security.Command())

@@ -2,17 +2,21 @@ package run
 
 import (
 	"context"
+	"errors"
 	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/skiffmq/skiff/cmd/app/cli/manifests"
 	"github.com/skiffmq/skiff/cmd/app/cli/security"
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/cli/voters"
+	"github.com/skiffmq/skiff/cmd/app/manifest"
 	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/pki"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
@@ -20,7 +24,7 @@ import (
 
 // UpCommand returns `skiff up`.
 func UpCommand() *cobra.Command {
-	o, level, noConsole := localcluster.Options{}, int32(0), false
+	o, level, noConsole, files := localcluster.Options{}, int32(0), false, []string(nil)
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Run a local cluster for development and testing",
@@ -35,6 +39,7 @@ The console is at http://127.0.0.1:9600, or on a free port if that is taken. The
 output has its address.`,
 		Example: `  skiff up
   skiff up --secure
+  skiff up --apply cluster.yaml
   skiff up --brokers 6 --racks a,b,c
   skiff up --controllers 1 --brokers 1 --port 0 --ready-file ready.json`,
 		Args: session.NoArgs,
@@ -56,6 +61,9 @@ output has its address.`,
 			if err := checkUpNumbers(cmd, &o); err != nil {
 				return err
 			}
+			if o.Setup, err = applyFiles(cmd, files, o); err != nil {
+				return err
+			}
 			o.Console = !noConsole
 			return localcluster.Run(ctx, abort, o)
 		},
@@ -63,7 +71,26 @@ output has its address.`,
 	addUpFlags(cmd.Flags(), &o)
 	cmd.Flags().Int32Var(&level, "level", 0, "start a new cluster at this `LEVEL` of skiff.version (default: the highest)")
 	cmd.Flags().BoolVar(&noConsole, "no-console", false, "do not start the console")
+	cmd.Flags().StringArrayVar(&files, "apply", nil,
+		"run skiff apply with this `FILE` or directory before the cluster counts as ready (repeatable)")
 	return cmd
+}
+
+// applyFiles reads the files at once, so that a mistake starts no cluster. It returns nil if there are none.
+func applyFiles(cmd *cobra.Command, files []string, o localcluster.Options) (func(context.Context) error, error) {
+	if len(files) == 0 {
+		return nil, nil
+	}
+	m, err := manifest.Load(files, cmd.InOrStdin())
+	return func(ctx context.Context) error {
+		s := session.Local(o.Data, o.Wait)
+		s.Format = output.Table
+		err := manifests.Apply{Stdout: o.Stderr, Stderr: o.Stderr}.Run(ctx, s, m)
+		if failed, ok := errors.AsType[*exit.Error](err); ok {
+			failed.Fix = "correct the file, or start the cluster without --apply and then run `skiff apply`"
+		}
+		return err
+	}, err
 }
 
 // checkUpNumbers also marks the numbers that were not given.

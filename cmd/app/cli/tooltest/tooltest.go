@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/creack/pty"
+	"golang.org/x/sys/unix"
 
 	"github.com/skiffmq/skiff/cmd/app/profile"
 )
@@ -22,6 +23,14 @@ func Isolate() error {
 	err := os.Setenv(profile.FileVariable, "/proc/skiff-test/profiles.yaml")
 	for _, name := range []string{"SKIFF_PROFILE", "SKIFF_CONTROLLERS", "SKIFF_COMMAND_CONFIG", "SKIFF_DATA", "COLUMNS", "TERM"} {
 		err = errors.Join(err, os.Unsetenv(name))
+	}
+	// `skiff apply` would ask for confirmations on the controlling terminal. A session's leader would hang it up.
+	session, _ := unix.Getsid(0)
+	if session == os.Getpid() {
+		return err
+	}
+	if tty, none := os.Open("/dev/tty"); none == nil {
+		err = errors.Join(err, unix.IoctlSetInt(int(tty.Fd()), unix.TIOCNOTTY, 0), tty.Close())
 	}
 	return err
 }

@@ -55,6 +55,8 @@ type Options struct {
 	OnReady func([]Node)
 	// Init initialises a quorum of the given nodes. It must be idempotent.
 	Init func(ctx context.Context, voters []Spec) error
+	// Setup, if not nil, runs when all nodes are ready, before the ready file appears. An error stops the cluster.
+	Setup func(ctx context.Context) error
 	// Console starts the console when all nodes are ready.
 	Console bool
 	// ConsolePort is the console's port. 0 means 9600, shifted like the other ports, or a free one if that is taken.
@@ -95,7 +97,10 @@ func Run(ctx, abort context.Context, o Options) (err error) {
 		return err
 	}
 	defer control.close()
-	if err := c.start(ctx); err != nil {
+	if err = c.start(ctx); err == nil && o.Setup != nil {
+		err = o.Setup(ctx)
+	}
+	if err != nil {
 		if ctx.Err() != nil {
 			return nil // interrupted during startup
 		}
