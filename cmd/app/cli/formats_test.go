@@ -57,6 +57,7 @@ var clusterLines = []string{
 	"token expire $TOKEN --in 1h",
 	"acl add --allow-principal User:$F --operation read --topic $F", "acl list",
 	"security review", "acl remove --allow-principal User:$F --operation read --topic $F", "user delete $F",
+	"[write a file]", "apply -f quota.yaml --dry-run",
 	"pki deny User:$F", "pki denied", "pki allow User:$F",
 	"security review --before 1h --reset --yes",
 	"feature list", "feature upgrade eligible.leader.replicas.version=1 --dry-run",
@@ -81,7 +82,7 @@ var clusterLines = []string{
 
 // withoutResult are the commands with -o that have no single result. The first two print one line of JSON for each
 // record, and refuse YAML.
-var withoutResult = []string{"topic consume", "log dump", "console"}
+var withoutResult = []string{"topic consume", "log dump", "console", "export"}
 
 func TestEveryCommandWithFormatsIsTried(t *testing.T) {
 	root, tried := Command(), map[*cobra.Command]bool{}
@@ -146,6 +147,7 @@ func TestClusterCommandsPrintOneValue(t *testing.T) {
 				groups.commit("json", "orders", 0, 0)
 				groups.commit("yaml", "orders", 0, 0)
 			},
+			"[write a file]": func() { writeText(t, "quota.yaml", "quotas: [{user: a, limits: {request_percentage: 5}}]") },
 			"[await strays]": func() { time.Sleep(10 * time.Second) },
 			"[find a token]": func() {
 				id := regexp.MustCompile(`"id": "(.*)"`).FindStringSubmatch(k.output(t, "token list -o json"))

@@ -107,9 +107,10 @@ func (p *parser) read(r io.Reader) error {
 	if p.bytesLeft -= int64(len(data)); p.bytesLeft < 0 {
 		return fmt.Errorf("%s: the input is larger than %d MiB", p.file, inputBytesMax>>20)
 	}
-	if bytes.Count(data, []byte(firstLine)) > bytes.Count(data, []byte(lastLine)) {
+	lines := append([]byte("\n"), data...)
+	if bytes.Count(lines, []byte("\n"+firstLine)) > bytes.Count(lines, []byte("\n"+lastLine)) {
 		return fmt.Errorf("%s:%d: the export is incomplete: it has the line %q but not the line %q; export again, or remove both",
-			p.file, bytes.Count(data, []byte("\n"))+1, firstLine, lastLine)
+			p.file, bytes.Count(lines, []byte("\n")), firstLine, lastLine)
 	}
 	decoder, documents := yaml.NewDecoder(bytes.NewReader(data)), 0
 	for p.err == nil {

@@ -91,6 +91,9 @@ func (p *parser) pairs(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
 			}
 		}
 		for pair := range slices.Chunk(merged, 2) {
+			if pair[0].Tag == "!!merge" {
+				p.fail(pair[0], "this mapping is merged into another, so it cannot have the key << itself")
+			}
 			if _, replaced := lines[p.scalar(pair[0])]; !replaced && !yield(pair[0], pair[1]) {
 				return
 			}

@@ -166,7 +166,8 @@ func (r *Remote) readConfigsOf(ctx context.Context, k manifest.Kind, q query) er
 	}
 	needed := map[fsm.ConfigResource]bool{}
 	for i, resource := range slices.Concat(q.named, all) {
-		if manifest.KindOf(resource) == k && (i < len(q.named) || q.scoped != nil && q.scoped(resource)) {
+		exists := k == manifest.Groups || slices.Contains(all, resource) // the dry run refuses an unknown broker
+		if manifest.KindOf(resource) == k && exists && (i < len(q.named) || q.scoped != nil && q.scoped(resource)) {
 			needed[resource] = true
 		}
 	}

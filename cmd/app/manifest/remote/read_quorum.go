@@ -37,7 +37,11 @@ func (r *Remote) readQuorum(ctx context.Context, q query) error {
 	if len(read.Warnings) > 0 { // old metadata would give a wrong plan, or a file that prunes the newest objects
 		return exit.Failed("`skiff quorum status` shows whether a controller is active", "%s", read.Warnings[0])
 	}
-	r.image = read.Value
+	if r.image = read.Value; q.asOf != "" {
+		if err := r.checkMoment(ctx, q.asOf); err != nil {
+			return err
+		}
+	}
 	r.readImage()
 	if !r.unrestricted && has(manifest.Users) {
 		resp, err := r.Cluster.QuorumClient().ListScramCredentials(ctx,
@@ -49,6 +53,18 @@ func (r *Remote) readQuorum(ctx context.Context, q query) error {
 	}
 	if !r.unrestricted && has(manifest.Quotas) {
 		return r.readQuotas(ctx)
+	}
+	return nil
+}
+
+// checkMoment refuses a past image that may not be the state at that moment. An undo would prune what it lacks.
+func (r *Remote) checkMoment(ctx context.Context, moment string) error {
+	if r.image.ClaimOffset() < 0 {
+		return exit.Failed("`skiff history` shows the available offsets and times",
+			"--as-of %s is before the cluster was created or last restored", moment)
+	}
+	if _, err := r.Cluster.QuorumClient().ActiveStatus(ctx); err != nil { // a node that lags has answered
+		return advice.QuorumError("export the metadata as of "+moment, err)
 	}
 	return nil
 }
