@@ -138,7 +138,7 @@ func TestAnUndoNamesWhatItCannotBringBack(t *testing.T) {
 		if now := m.admin.output(t, "export"); strings.Contains(now, "    id: ") || strings.Count(undo, "    id: ") != 5 {
 			t.Fatalf("only the export of the past may have ids:\n%s\n%s", now, undo)
 		}
-		m.byHand("topic alter grown --partitions 2", "topic delete taken lost holed whole --yes", "topic create taken", "user delete alice",
+		m.byHand("topic alter grown --partitions 2", "topic delete taken lost holed whole --yes", "topic create taken --replication-factor 3", "user delete alice",
 			"quota set user a request_percentage=6", fmt.Sprint("config unset broker ", lost.ID, " max.connections"))
 		taken, _ := m.Image().TopicByName("taken")
 		m.Crash(lost)

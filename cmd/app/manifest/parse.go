@@ -131,7 +131,7 @@ func (p *parser) topic(n *yaml.Node) {
 	if id := p.text(e, "id"); id != "" {
 		var err error
 		if t.ID, err = fsm.ParseUUID(id); err != nil || t.ID.IsZero() {
-			p.fail(e.values["id"], "%.60q is not a topic id; only `skiff export --as-of` writes this key", id)
+			p.fail(e.values["id"], "%.60q is not a topic id; only an export with --as-of has this key", id)
 		}
 	}
 	p.configs(e, fsm.TopicResource(name))
