@@ -3,11 +3,7 @@ package transactions
 import (
 	"context"
 	"flag"
-	"fmt"
 	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -23,50 +19,14 @@ var kafkaLibs = flag.String("kafka", "",
 // runTime gives about a hundred late EndTxn on two cores. Only some of them tear a transaction.
 const runTime = 30 * time.Second
 
-// startKafka starts one process that is a broker and the controller, and returns its address.
-func startKafka(t *testing.T) string {
-	dir, broker, controller := harness.NewDir(t), harness.FreeAddress(t), harness.FreeAddress(t)
-	config := filepath.Join(dir, "server.properties")
-	err := os.WriteFile(config, fmt.Appendf(nil, `node.id=1
-process.roles=broker,controller
-listeners=PLAINTEXT://%s,CONTROLLER://%s
-controller.quorum.voters=1@%[2]s
-controller.listener.names=CONTROLLER
-log.dirs=%s/data
-log.cleaner.backoff.ms=500
-group.initial.rebalance.delay.ms=0
-offsets.topic.num.partitions=3
-offsets.topic.replication.factor=1
-transaction.state.log.num.partitions=3
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1
-transaction.abort.timed.out.transaction.cleanup.interval.ms=500
-`, broker, controller, dir), 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	java := func(args ...string) *exec.Cmd {
-		return exec.Command("java",
-			append([]string{"-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(*kafkaLibs, "*")}, args...)...)
-	}
-	if out, err := java("kafka.tools.StorageTool", "format", "-t", "c2tpZmYtdG9ybi1rYWZrYQ", "-c", config).CombinedOutput(); err != nil {
-		t.Fatalf("format Kafka's storage: %v\n%s", err, out)
-	}
-	harness.StartProcess(t, java("kafka.Kafka", config), filepath.Join(dir, "kafka.log")).Await(t,
-		"Kafka's port", func() bool {
-			conn, err := net.Dial("tcp", broker)
-			return err == nil && conn.Close() == nil
-		})
-	return broker
-}
-
 // Apache Kafka applies a late EndTxn of TV1 to the next transaction (KAFKA-17754). The other two runs show that the
 // checker does not blame a cluster for what its own clients do.
 func TestCheckerFindsTheTornTransactionOfApacheKafka(t *testing.T) {
 	if *kafkaLibs == "" {
 		t.Skip("run `make long SUITE=torn-kafka`")
 	}
-	broker := startKafka(t)
+	broker := harness.StartKafka(t, *kafkaLibs, "log.cleaner.backoff.ms=500",
+		"transaction.abort.timed.out.transaction.cleanup.interval.ms=500")
 	tv1, tv2 := TV1, TV2
 	for _, c := range []struct {
 		name     string
