@@ -131,6 +131,11 @@ suite() {
 	long/kafka) ## run Apache Kafka's own integration tests (needs a JDK and mvn; RUN=Class or Class#method, ARGS=-help)
 		build_skiff
 		go run ./test/compat/kafka -skiff "$SKIFF_BIN" -tools "${TOOLS:-bin/tools}" -run "${RUN:-}" "${args[@]:1}"
+		[[ -n ${RUN:-}${ARGS:-} ]] || suite long/kafka-export
+		;;
+	long/kafka-export) ## apply an export of Apache Kafka to Skiff; the suite kafka includes it (needs java 17 and mvn, or JARS=directory)
+		[[ -n ${JARS:-} ]] || mvn -q -B -f test/compat/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory="${JARS:=$PWD/bin/kafka-jars}"
+		verbose 10m TestExportOfApacheKafkaAppliesToSkiff ./test/e2e/security -kafka "$JARS"
 		;;
 	long/programs) ## run Kafka Streams, Flink, franz-go's tests and six client libraries with transactions (RUN; needs pip, npm, a JDK and mvn)
 		SKIFF_TEST_CLIENTS=$(make --no-print-directory clients)

@@ -43,6 +43,8 @@ type Options struct {
 	Secure bool
 	// Console starts the console, as `skiff up` does by default. See Cluster.Console.
 	Console bool
+	// Flags are further arguments of `skiff up`.
+	Flags []string
 	// Dir of the cluster's data; empty for a new one.
 	Dir string
 	// Binary overrides the skiff binary, for example with NextBinary.
@@ -147,7 +149,7 @@ func (c *Cluster) arguments(readyFile string) []string {
 	for _, line := range c.options.Set {
 		args = append(args, "--set", line)
 	}
-	return args
+	return append(args, c.options.Flags...)
 }
 
 func (c *Cluster) brokers() string {
