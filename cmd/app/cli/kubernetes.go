@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -24,7 +25,7 @@ import (
 func kubernetesCommand() *cobra.Command {
 	cmd := session.ParentCommand("kubernetes", "Run a step of the Helm chart")
 	cmd.Hidden = true
-	cmd.AddCommand(kubernetesPrepare(), kubernetesMaintain(), kubernetesRack())
+	cmd.AddCommand(kubernetesPrepare(), kubernetesMaintain(), kubernetesRack(), kubernetesAwait())
 	return cmd
 }
 
@@ -74,6 +75,17 @@ func kubernetesRack() *cobra.Command {
 	cmd.Flags().StringVar(&node, "node", "", "`NAME` of the Kubernetes node")
 	cmd.Flags().StringVar(&label, "label", "", "`LABEL` of the node that has the rack")
 	cmd.Flags().StringVar(&file, "file", "", "`FILE` to write")
+	return cmd
+}
+
+func kubernetesAwait() *cobra.Command {
+	cmd := &cobra.Command{Use: "await", Short: "Wait until enough brokers are up", Args: session.NoArgs}
+	brokers := cmd.Flags().Int("brokers", 0, "wanted `NUMBER` of brokers")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s := session.New(&cobra.Command{})
+		return kubernetes.AwaitBrokers(cmd.Context(), *brokers, func() (*fsm.Image, error) { return s.PublicImage(cmd) },
+			config.Logging{Level: "info"}.Logger(cmd.ErrOrStderr(), "await"))
+	}
 	return cmd
 }
 

@@ -68,11 +68,24 @@ quorum:
   extraEnv: []
   extraVolumes: []
   extraVolumeMounts: []
-  # The next three also apply to the admin pod, the console and the Job.
+  # The next three also apply to the admin pod, the console and the Jobs.
   priorityClassName: ""
   nodeSelector: {}
   tolerations: []
   affinity: {}
+
+# Topics, configs, ACLs, quotas and users. A Job runs `skiff apply` after each installation and upgrade.
+apply:
+  # The file of `skiff apply`, as YAML below this key or with --set-file apply.file=FILE. null turns the Job off.
+  # A user's password_file must be /etc/skiff/secrets/SECRET/KEY. The Job mounts that Secret.
+  file: null
+  # Remove the ACLs, quotas and configs that are in the file's scope, but not in the file.
+  prune: false
+  # A plan that can remove records or weaken a guarantee fails, and the Job prints a checksum such as file-1a2b3c4d.
+  # That value confirms the plans of this one file. true confirms those of every file.
+  confirm: false
+  # Also set the passwords of existing users.
+  setPasswords: false
 
 # These two cannot change after the installation.
 security:

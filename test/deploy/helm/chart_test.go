@@ -94,19 +94,24 @@ func TestAlertsAreThoseOfTheDocuments(t *testing.T) {
 
 func TestBadValuesFailWithTheirCause(t *testing.T) {
 	for values, want := range map[string]string{
-		"broker.replica=5":                                     "replica",
-		"quorum.replicas=4":                                    "/quorum/replicas",
-		"broker.replicas=2":                                    "broker.replicas is only 2",
-		`config.default\.replication\.factor=1`:                "min.insync.replicas is 2",
-		"config.log.level=debug":                               "escape each dot",
-		"broker.config.listeners=A://:1":                       "sets the config key listeners itself",
-		`podLabels.app\.kubernetes\.io/name=a`:                 "remove it from podLabels",
-		"external.loadBalancerSourceRanges[0]=203.0.113.0/24":  "without external.type=LoadBalancer",
-		"quorum.snapshots.className=a":                         "without quorum.snapshots.size",
-		"external.type=NodePort":                               "external.host is",
-		"external.host=a.example.com":                          "no effect without external.type",
-		"external.type=LoadBalancer,external.host=a":           "put {id} into it",
-		"security.enabled=false,security.ownCertificates=true": "needs security.enabled",
+		"broker.replica=5":                                          "replica",
+		"quorum.replicas=4":                                         "/quorum/replicas",
+		"broker.replicas=2":                                         "broker.replicas is only 2",
+		`config.default\.replication\.factor=1`:                     "min.insync.replicas is 2",
+		"config.log.level=debug":                                    "escape each dot",
+		"broker.config.listeners=A://:1":                            "sets the config key listeners itself",
+		`podLabels.app\.kubernetes\.io/name=a`:                      "remove it from podLabels",
+		"external.loadBalancerSourceRanges[0]=203.0.113.0/24":       "without external.type=LoadBalancer",
+		"quorum.snapshots.className=a":                              "without quorum.snapshots.size",
+		"apply.file.users[0].name=a,apply.file.users[0].password=b": "must come from a Secret",
+		"apply.file.users[0].password_file=/etc/passwd":             "must come from a Secret",
+		"apply.file=topics: [":                                      "not valid YAML",
+		"apply.file=acls: []\n---\nusers: []":                       "several documents",
+		"apply.confirm=yes":                                         "/apply/confirm",
+		"external.type=NodePort":                                    "external.host is",
+		"external.host=a.example.com":                               "no effect without external.type",
+		"external.type=LoadBalancer,external.host=a":                "put {id} into it",
+		"security.enabled=false,security.ownCertificates=true":      "needs security.enabled",
 	} {
 		if _, err := tryRender(t, values); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", values, err, want)
@@ -131,7 +136,8 @@ func TestValuesOfThePageRender(t *testing.T) {
 func TestValuesReachTheirObjects(t *testing.T) {
 	manifests := render(t, "podLabels.team=a,broker.podLabels.team=b,broker.priorityClassName=high,quorum.priorityClassName=higher,"+
 		"broker.extraEnv[0].name=TZ,quorum.extraVolumes[0].name=disk,quorum.extraVolumeMounts[0].name=mount,quorum.snapshots.existingClaim=nfs,"+
-		`external.type=LoadBalancer,external.host=b\{id\},external.loadBalancerSourceRanges[0]=203.0.113.0/24,config.typo=1`)
+		`external.type=LoadBalancer,external.host=b\{id\},external.loadBalancerSourceRanges[0]=203.0.113.0/24,config.typo=1,`+
+		"apply.file.topics[0].name=a,apply.confirm=true,apply.setPasswords=true")
 	for object, texts := range map[string][]string{
 		"StatefulSet skiff-broker": {"team:b", "priorityClassName:high ", "name:TZ"},
 		"StatefulSet skiff-quorum": {
@@ -140,6 +146,7 @@ func TestValuesReachTheirObjects(t *testing.T) {
 		"Deployment skiff-admin":   {"team:a", "priorityClassName:higher"},
 		"Deployment skiff-console": {"team:a", "priorityClassName:higher"},
 		"Job skiff-prepare":        {"team:a", "--broker-config=typo=1", "--quorum-config=typo=1", "--quorum-config=balance.mode=auto"},
+		"Job skiff-apply":          {"team:a", "priorityClassName:higher", "--yes", "--set-passwords", "skiff-admin-tls"},
 		"Service skiff-external-3": {"loadBalancerSourceRanges:[203.0.113.0/24]"},
 	} {
 		kind, name, _ := strings.Cut(object, " ")

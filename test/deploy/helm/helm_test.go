@@ -80,7 +80,7 @@ func unpackHelm(archive []byte) ([]byte, error) {
 }
 
 // tryRender returns the manifests of the release "skiff". The error includes helm's message.
-func tryRender(t *testing.T, values string) (string, error) {
+func tryRender(t *testing.T, values string, flags ...string) (string, error) {
 	t.Helper()
 	if testing.Short() || runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 		t.Skip("-short: downloads helm for Linux on amd64")
@@ -89,8 +89,9 @@ func tryRender(t *testing.T, values string) (string, error) {
 	if err != nil {
 		t.Fatalf("install helm: %v", err)
 	}
-	cmd := exec.Command(helm, "template", "skiff", "../../../packaging/helm/skiff",
-		"--namespace", "skiff", "--set", values)
+	cmd := exec.Command(helm, append([]string{
+		"template", "skiff", "../../../packaging/helm/skiff", "--namespace", "skiff", "--set", values,
+	}, flags...)...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
@@ -100,9 +101,9 @@ func tryRender(t *testing.T, values string) (string, error) {
 	return string(out), err
 }
 
-func render(t *testing.T, values string) string {
+func render(t *testing.T, values string, flags ...string) string {
 	t.Helper()
-	manifests, err := tryRender(t, values)
+	manifests, err := tryRender(t, values, flags...)
 	if err != nil {
 		t.Fatal(err)
 	}

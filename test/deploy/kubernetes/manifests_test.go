@@ -21,7 +21,7 @@ func TestPlainManifestsStartOneClusterOnly(t *testing.T) {
 	clusterID := r.awaitHealthy(size{3, 3}).Cluster
 
 	// The steps of docs/operate/kubernetes.md for a later change.
-	r.kubectl("delete", "job", "skiff-prepare", "--ignore-not-found")
+	r.kubectl("delete", "job", "skiff-prepare", "skiff-apply", "--ignore-not-found")
 	r.kubectl("apply", "--filename", small, "--selector", "app.kubernetes.io/component=prepare")
 	r.kubectl("wait", "job/skiff-prepare", "--for", "condition=Complete", "--timeout", "2m")
 	r.kubectl("apply", "--filename", small)

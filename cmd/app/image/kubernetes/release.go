@@ -1,8 +1,9 @@
 // Package kubernetes does the steps of the Helm chart that templates cannot express
 // (docs/internals/design/tools.md#helm-chart).
 //
-// [Release.Prepare] runs in a hook, before Helm changes any object. [Release.Maintain] runs in the admin pod, and
-// [Release.Rack] before each broker. Every step is safe to repeat. Quorum nodes and brokers never call Kubernetes.
+// [Release.Prepare] runs in a hook, before Helm changes any object. [Release.Maintain] runs in the admin pod,
+// [Release.Rack] before each broker, and [AwaitBrokers] before `skiff apply`. Every step is safe to repeat. Quorum
+// nodes and brokers never call Kubernetes.
 //
 // The names of objects and of their keys are shared with packaging/helm/skiff.
 package kubernetes
