@@ -6,8 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -42,7 +40,11 @@ func UndeleteTopic(img *fsm.Image, env *Env, req *controllerv1.UndeleteTopicRequ
 	if refused != nil {
 		return Decision[*controllerv1.UndeleteTopicResponse]{Refused: refused}
 	}
+	if req.GetReplicationFactor() > 0 {
+		t.replicationFactor = req.GetReplicationFactor()
+	}
 	u := newUndeletion(img, env, t)
+	u.changes = req.GetConfigChanges()
 	if refused := u.decide(); refused != nil {
 		return Decision[*controllerv1.UndeleteTopicResponse]{Refused: refused}
 	}
@@ -149,6 +151,8 @@ type undeletion struct {
 	topic   *strayTopic
 	reply   *controllerv1.UndeleteTopicResponse
 	records []*metadatav1.Record
+	// changes apply to the configs that the topic had.
+	changes []*controllerv1.ConfigChange
 	// placed holds the partitions decided so far.
 	placed []undeleted
 	// spare lists the brokers that can replace missing replicas, least loaded first.
@@ -173,7 +177,9 @@ func (u *undeletion) decide() *Refusal {
 	}
 	u.records = append(u.records,
 		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: t.name, TopicId: t.id.Bytes()}}})
-	u.configs()
+	if err := u.configs(); err != nil {
+		return &Refusal{Code: err.GetCode(), Message: err.GetMessage()}
+	}
 	u.spare = u.spareBrokers()
 	rest := t.replicas
 	for i := range t.numPartitions {
@@ -222,23 +228,31 @@ func (u *undeletion) spreadLeaders() {
 	planner.LevelPreferences(slices.Sorted(maps.Keys(brokers)), lists)
 }
 
-// configs restores the topic's configs. Those that this build rejects are dropped and listed in the reply.
-func (u *undeletion) configs() {
-	configs := slices.Clone(u.topic.configs)
-	slices.SortFunc(configs, func(a, b *controllerv1.StrayConfig) int { return cmp.Compare(a.GetKey(), b.GetKey()) })
-	configs = slices.CompactFunc(configs, func(a, b *controllerv1.StrayConfig) bool { return a.GetKey() == b.GetKey() })
-	for _, c := range configs {
-		if topicconfig.Validate(c.GetKey(), c.GetValue()) != nil {
-			if len(u.reply.GetDroppedConfigs()) < maxListed {
-				u.reply.DroppedConfigs = append(u.reply.DroppedConfigs, c.GetKey())
-			}
-			continue
-		}
-		u.records = append(u.records, &metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
-			ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, ResourceName: u.topic.name,
-			Key: c.GetKey(), Value: proto.String(c.GetValue()),
-		}}})
+// configs restores the topic's configs, with the request's changes. Old ones that this build rejects are dropped and
+// listed in the reply.
+func (u *undeletion) configs() *controllerv1.Error {
+	resource, was := fsm.TopicResource(u.topic.name), map[string]string{}
+	for _, c := range slices.Backward(u.topic.configs) {
+		was[c.GetKey()] = c.GetValue()
 	}
+	for _, key := range slices.Sorted(maps.Keys(was)) {
+		if topicconfig.Validate(key, was[key]) != nil {
+			if delete(was, key); len(u.reply.GetDroppedConfigs()) < maxListed {
+				u.reply.DroppedConfigs = append(u.reply.DroppedConfigs, key)
+			}
+		}
+	}
+	now, err := changedConfigs(resource, was, &controllerv1.AlterConfigsResource{Changes: u.changes})
+	for _, key := range slices.Sorted(maps.Keys(now)) {
+		if old, had := was[key]; !had || old != now[key] {
+			err = cmp.Or(err, checkConfig(resource, key, now[key]))
+		}
+		u.records = append(u.records, configRecord(resource, key, now[key], true))
+	}
+	if conflict := topicconfig.ValidateTogether(now); conflict != nil && err == nil && len(u.changes) > 0 {
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG, "%s", conflict)
+	}
+	return err
 }
 
 // partition chooses the replicas of one partition: the brokers with the longest logs, then spare brokers up to the

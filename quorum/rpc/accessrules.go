@@ -108,7 +108,7 @@ var accessRules = map[string]accessRule{
 	controllerv1.AdminService_DescribeBalance_FullMethodName:    {acl: describeCluster},
 	controllerv1.AdminService_ConfirmLineage_FullMethodName:     {acl: alterCluster},
 	controllerv1.AdminService_ElectAwaiting_FullMethodName:      {acl: alterCluster},
-	controllerv1.AdminService_UndeleteTopic_FullMethodName:      {acl: alterCluster},
+	controllerv1.AdminService_UndeleteTopic_FullMethodName:      {acl: typed(mayUndelete)},
 	controllerv1.AdminService_ListAwaiting_FullMethodName:       {acl: describeCluster},
 	controllerv1.AdminService_DescribeUsage_FullMethodName:      {acl: describeCluster},
 	controllerv1.AdminService_ListStrays_FullMethodName:         {acl: describeCluster},
@@ -179,6 +179,11 @@ func mayDeleteTopics(c *call, req *controllerv1.DeleteTopicsRequest) bool {
 			// This does not use may, because the error would then reveal the topic's name.
 			return err == nil && exists && t.GetName() == "" && c.rights.Has(authorizer.Delete, authorizer.Topic(topic.Name()))
 		})
+}
+
+func mayUndelete(c *call, req *controllerv1.UndeleteTopicRequest) bool {
+	return c.may(authorizer.Alter, authorizer.Cluster()) &&
+		(len(req.GetConfigChanges()) == 0 || req.GetName() != "" && c.may(authorizer.AlterConfigs, authorizer.Topic(req.GetName())))
 }
 
 func mayCreatePartitions(c *call, req *controllerv1.CreatePartitionsRequest) bool {

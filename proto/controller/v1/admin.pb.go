@@ -3480,9 +3480,14 @@ type UndeleteTopicRequest struct {
 	// name is the topic's old name or, if topic_id is set, its new name.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// validate_only requests a dry run.
-	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ValidateOnly bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// config_changes apply to the configs that the topic had, in the same batch. A later request would be too late to
+	// raise a retention. They need AlterConfigs on the topic.
+	ConfigChanges []*ConfigChange `protobuf:"bytes,5,rep,name=config_changes,json=configChanges,proto3" json:"config_changes,omitempty"`
+	// replication_factor replaces the one that the topic had, if it is above 0.
+	ReplicationFactor int32 `protobuf:"varint,6,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *UndeleteTopicRequest) Reset() {
@@ -3541,6 +3546,20 @@ func (x *UndeleteTopicRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *UndeleteTopicRequest) GetConfigChanges() []*ConfigChange {
+	if x != nil {
+		return x.ConfigChanges
+	}
+	return nil
+}
+
+func (x *UndeleteTopicRequest) GetReplicationFactor() int32 {
+	if x != nil {
+		return x.ReplicationFactor
+	}
+	return 0
 }
 
 // UndeleteTopicResponse describes the recovered topic.
@@ -6089,12 +6108,14 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x06report\x18\x02 \x01(\v2\x1c.controller.v1.ReplicaReportR\x06report\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\x12\x19\n" +
-	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\"\xa3\x01\n" +
+	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\"\x96\x02\n" +
 	"\x14UndeleteTopicRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12#\n" +
-	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"\x9e\x03\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x12B\n" +
+	"\x0econfig_changes\x18\x05 \x03(\v2\x1b.controller.v1.ConfigChangeR\rconfigChanges\x12-\n" +
+	"\x12replication_factor\x18\x06 \x01(\x05R\x11replicationFactor\"\x9e\x03\n" +
 	"\x15UndeleteTopicResponse\x12*\n" +
 	"\x05error\x18\x01 \x01(\v2\x14.controller.v1.ErrorR\x05error\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x12\n" +
@@ -6476,97 +6497,98 @@ var file_controller_v1_admin_proto_depIdxs = []int32{
 	46,  // 61: controller.v1.StrayTopic.replicas:type_name -> controller.v1.StrayTopicReplica
 	38,  // 62: controller.v1.StrayTopicReplica.report:type_name -> controller.v1.ReplicaReport
 	3,   // 63: controller.v1.UndeleteTopicRequest.context:type_name -> controller.v1.RequestContext
-	81,  // 64: controller.v1.UndeleteTopicResponse.error:type_name -> controller.v1.Error
-	71,  // 65: controller.v1.UndeleteTopicResponse.dry_run:type_name -> controller.v1.DryRun
-	3,   // 66: controller.v1.AlterConfigsRequest.context:type_name -> controller.v1.RequestContext
-	50,  // 67: controller.v1.AlterConfigsRequest.resources:type_name -> controller.v1.AlterConfigsResource
-	51,  // 68: controller.v1.AlterConfigsResource.changes:type_name -> controller.v1.ConfigChange
-	1,   // 69: controller.v1.ConfigChange.operation:type_name -> controller.v1.ConfigOperation
-	53,  // 70: controller.v1.AlterConfigsResponse.resources:type_name -> controller.v1.AlterConfigsResult
-	71,  // 71: controller.v1.AlterConfigsResponse.dry_run:type_name -> controller.v1.DryRun
-	81,  // 72: controller.v1.AlterConfigsResult.error:type_name -> controller.v1.Error
-	3,   // 73: controller.v1.CreatePartitionsRequest.context:type_name -> controller.v1.RequestContext
-	55,  // 74: controller.v1.CreatePartitionsRequest.topics:type_name -> controller.v1.GrowingTopic
-	85,  // 75: controller.v1.GrowingTopic.assignments:type_name -> metadata.v1.BrokerIDs
-	57,  // 76: controller.v1.CreatePartitionsResponse.topics:type_name -> controller.v1.CreatePartitionsResult
-	71,  // 77: controller.v1.CreatePartitionsResponse.dry_run:type_name -> controller.v1.DryRun
-	81,  // 78: controller.v1.CreatePartitionsResult.error:type_name -> controller.v1.Error
-	3,   // 79: controller.v1.AlterReassignmentsRequest.context:type_name -> controller.v1.RequestContext
-	59,  // 80: controller.v1.AlterReassignmentsRequest.partitions:type_name -> controller.v1.Reassignment
-	85,  // 81: controller.v1.Reassignment.replicas:type_name -> metadata.v1.BrokerIDs
-	61,  // 82: controller.v1.AlterReassignmentsResponse.partitions:type_name -> controller.v1.ReassignmentResult
-	71,  // 83: controller.v1.AlterReassignmentsResponse.dry_run:type_name -> controller.v1.DryRun
-	81,  // 84: controller.v1.ReassignmentResult.error:type_name -> controller.v1.Error
-	3,   // 85: controller.v1.AlterClientQuotasRequest.context:type_name -> controller.v1.RequestContext
-	63,  // 86: controller.v1.AlterClientQuotasRequest.entries:type_name -> controller.v1.AlterQuotas
-	86,  // 87: controller.v1.AlterQuotas.entity:type_name -> metadata.v1.QuotaEntity
-	64,  // 88: controller.v1.AlterQuotas.changes:type_name -> controller.v1.QuotaChange
-	66,  // 89: controller.v1.AlterClientQuotasResponse.entries:type_name -> controller.v1.AlterQuotasResult
-	71,  // 90: controller.v1.AlterClientQuotasResponse.dry_run:type_name -> controller.v1.DryRun
-	86,  // 91: controller.v1.AlterQuotasResult.entity:type_name -> metadata.v1.QuotaEntity
-	81,  // 92: controller.v1.AlterQuotasResult.error:type_name -> controller.v1.Error
-	3,   // 93: controller.v1.UpdateFeaturesRequest.context:type_name -> controller.v1.RequestContext
-	68,  // 94: controller.v1.UpdateFeaturesRequest.updates:type_name -> controller.v1.FeatureUpdate
-	2,   // 95: controller.v1.FeatureUpdate.type:type_name -> controller.v1.FeatureUpdateType
-	70,  // 96: controller.v1.UpdateFeaturesResponse.features:type_name -> controller.v1.FeatureUpdateResult
-	71,  // 97: controller.v1.UpdateFeaturesResponse.dry_run:type_name -> controller.v1.DryRun
-	81,  // 98: controller.v1.FeatureUpdateResult.error:type_name -> controller.v1.Error
-	87,  // 99: controller.v1.DryRun.records:type_name -> metadata.v1.Record
-	73,  // 100: controller.v1.DryRun.partitions:type_name -> controller.v1.DryRunPartition
-	75,  // 101: controller.v1.DryRun.brokers:type_name -> controller.v1.DryRunBroker
-	76,  // 102: controller.v1.DryRun.before:type_name -> controller.v1.DryRunCluster
-	76,  // 103: controller.v1.DryRun.after:type_name -> controller.v1.DryRunCluster
-	72,  // 104: controller.v1.DryRun.values:type_name -> controller.v1.DryRunValue
-	74,  // 105: controller.v1.DryRunPartition.before:type_name -> controller.v1.DryRunState
-	74,  // 106: controller.v1.DryRunPartition.after:type_name -> controller.v1.DryRunState
-	3,   // 107: controller.v1.DiagnoseRequest.context:type_name -> controller.v1.RequestContext
-	79,  // 108: controller.v1.DiagnoseResponse.leaderless:type_name -> controller.v1.LeaderlessPartition
-	38,  // 109: controller.v1.LeaderlessPartition.logs:type_name -> controller.v1.ReplicaReport
-	6,   // 110: controller.v1.AdminService.CreateTopics:input_type -> controller.v1.CreateTopicsRequest
-	12,  // 111: controller.v1.AdminService.DeleteTopics:input_type -> controller.v1.DeleteTopicsRequest
-	16,  // 112: controller.v1.AdminService.ElectLeaders:input_type -> controller.v1.ElectLeadersRequest
-	20,  // 113: controller.v1.AdminService.UnregisterBroker:input_type -> controller.v1.UnregisterBrokerRequest
-	49,  // 114: controller.v1.AdminService.AlterConfigs:input_type -> controller.v1.AlterConfigsRequest
-	54,  // 115: controller.v1.AdminService.CreatePartitions:input_type -> controller.v1.CreatePartitionsRequest
-	58,  // 116: controller.v1.AdminService.AlterReassignments:input_type -> controller.v1.AlterReassignmentsRequest
-	88,  // 117: controller.v1.AdminService.DescribeUsage:input_type -> controller.v1.DescribeUsageRequest
-	62,  // 118: controller.v1.AdminService.AlterClientQuotas:input_type -> controller.v1.AlterClientQuotasRequest
-	67,  // 119: controller.v1.AdminService.UpdateFeatures:input_type -> controller.v1.UpdateFeaturesRequest
-	22,  // 120: controller.v1.AdminService.HoldBroker:input_type -> controller.v1.HoldBrokerRequest
-	24,  // 121: controller.v1.AdminService.RemoveBrokers:input_type -> controller.v1.RemoveBrokersRequest
-	28,  // 122: controller.v1.AdminService.DescribeBalance:input_type -> controller.v1.DescribeBalanceRequest
-	31,  // 123: controller.v1.AdminService.ApplyBalance:input_type -> controller.v1.ApplyBalanceRequest
-	33,  // 124: controller.v1.AdminService.ConfirmLineage:input_type -> controller.v1.ConfirmLineageRequest
-	35,  // 125: controller.v1.AdminService.ListAwaiting:input_type -> controller.v1.ListAwaitingRequest
-	41,  // 126: controller.v1.AdminService.ElectAwaiting:input_type -> controller.v1.ElectAwaitingRequest
-	43,  // 127: controller.v1.AdminService.ListStrays:input_type -> controller.v1.ListStraysRequest
-	77,  // 128: controller.v1.AdminService.Diagnose:input_type -> controller.v1.DiagnoseRequest
-	47,  // 129: controller.v1.AdminService.UndeleteTopic:input_type -> controller.v1.UndeleteTopicRequest
-	10,  // 130: controller.v1.AdminService.CreateTopics:output_type -> controller.v1.CreateTopicsResponse
-	14,  // 131: controller.v1.AdminService.DeleteTopics:output_type -> controller.v1.DeleteTopicsResponse
-	18,  // 132: controller.v1.AdminService.ElectLeaders:output_type -> controller.v1.ElectLeadersResponse
-	21,  // 133: controller.v1.AdminService.UnregisterBroker:output_type -> controller.v1.UnregisterBrokerResponse
-	52,  // 134: controller.v1.AdminService.AlterConfigs:output_type -> controller.v1.AlterConfigsResponse
-	56,  // 135: controller.v1.AdminService.CreatePartitions:output_type -> controller.v1.CreatePartitionsResponse
-	60,  // 136: controller.v1.AdminService.AlterReassignments:output_type -> controller.v1.AlterReassignmentsResponse
-	89,  // 137: controller.v1.AdminService.DescribeUsage:output_type -> controller.v1.DescribeUsageResponse
-	65,  // 138: controller.v1.AdminService.AlterClientQuotas:output_type -> controller.v1.AlterClientQuotasResponse
-	69,  // 139: controller.v1.AdminService.UpdateFeatures:output_type -> controller.v1.UpdateFeaturesResponse
-	23,  // 140: controller.v1.AdminService.HoldBroker:output_type -> controller.v1.HoldBrokerResponse
-	25,  // 141: controller.v1.AdminService.RemoveBrokers:output_type -> controller.v1.RemoveBrokersResponse
-	29,  // 142: controller.v1.AdminService.DescribeBalance:output_type -> controller.v1.DescribeBalanceResponse
-	32,  // 143: controller.v1.AdminService.ApplyBalance:output_type -> controller.v1.ApplyBalanceResponse
-	34,  // 144: controller.v1.AdminService.ConfirmLineage:output_type -> controller.v1.ConfirmLineageResponse
-	36,  // 145: controller.v1.AdminService.ListAwaiting:output_type -> controller.v1.ListAwaitingResponse
-	42,  // 146: controller.v1.AdminService.ElectAwaiting:output_type -> controller.v1.ElectAwaitingResponse
-	44,  // 147: controller.v1.AdminService.ListStrays:output_type -> controller.v1.ListStraysResponse
-	78,  // 148: controller.v1.AdminService.Diagnose:output_type -> controller.v1.DiagnoseResponse
-	48,  // 149: controller.v1.AdminService.UndeleteTopic:output_type -> controller.v1.UndeleteTopicResponse
-	130, // [130:150] is the sub-list for method output_type
-	110, // [110:130] is the sub-list for method input_type
-	110, // [110:110] is the sub-list for extension type_name
-	110, // [110:110] is the sub-list for extension extendee
-	0,   // [0:110] is the sub-list for field type_name
+	51,  // 64: controller.v1.UndeleteTopicRequest.config_changes:type_name -> controller.v1.ConfigChange
+	81,  // 65: controller.v1.UndeleteTopicResponse.error:type_name -> controller.v1.Error
+	71,  // 66: controller.v1.UndeleteTopicResponse.dry_run:type_name -> controller.v1.DryRun
+	3,   // 67: controller.v1.AlterConfigsRequest.context:type_name -> controller.v1.RequestContext
+	50,  // 68: controller.v1.AlterConfigsRequest.resources:type_name -> controller.v1.AlterConfigsResource
+	51,  // 69: controller.v1.AlterConfigsResource.changes:type_name -> controller.v1.ConfigChange
+	1,   // 70: controller.v1.ConfigChange.operation:type_name -> controller.v1.ConfigOperation
+	53,  // 71: controller.v1.AlterConfigsResponse.resources:type_name -> controller.v1.AlterConfigsResult
+	71,  // 72: controller.v1.AlterConfigsResponse.dry_run:type_name -> controller.v1.DryRun
+	81,  // 73: controller.v1.AlterConfigsResult.error:type_name -> controller.v1.Error
+	3,   // 74: controller.v1.CreatePartitionsRequest.context:type_name -> controller.v1.RequestContext
+	55,  // 75: controller.v1.CreatePartitionsRequest.topics:type_name -> controller.v1.GrowingTopic
+	85,  // 76: controller.v1.GrowingTopic.assignments:type_name -> metadata.v1.BrokerIDs
+	57,  // 77: controller.v1.CreatePartitionsResponse.topics:type_name -> controller.v1.CreatePartitionsResult
+	71,  // 78: controller.v1.CreatePartitionsResponse.dry_run:type_name -> controller.v1.DryRun
+	81,  // 79: controller.v1.CreatePartitionsResult.error:type_name -> controller.v1.Error
+	3,   // 80: controller.v1.AlterReassignmentsRequest.context:type_name -> controller.v1.RequestContext
+	59,  // 81: controller.v1.AlterReassignmentsRequest.partitions:type_name -> controller.v1.Reassignment
+	85,  // 82: controller.v1.Reassignment.replicas:type_name -> metadata.v1.BrokerIDs
+	61,  // 83: controller.v1.AlterReassignmentsResponse.partitions:type_name -> controller.v1.ReassignmentResult
+	71,  // 84: controller.v1.AlterReassignmentsResponse.dry_run:type_name -> controller.v1.DryRun
+	81,  // 85: controller.v1.ReassignmentResult.error:type_name -> controller.v1.Error
+	3,   // 86: controller.v1.AlterClientQuotasRequest.context:type_name -> controller.v1.RequestContext
+	63,  // 87: controller.v1.AlterClientQuotasRequest.entries:type_name -> controller.v1.AlterQuotas
+	86,  // 88: controller.v1.AlterQuotas.entity:type_name -> metadata.v1.QuotaEntity
+	64,  // 89: controller.v1.AlterQuotas.changes:type_name -> controller.v1.QuotaChange
+	66,  // 90: controller.v1.AlterClientQuotasResponse.entries:type_name -> controller.v1.AlterQuotasResult
+	71,  // 91: controller.v1.AlterClientQuotasResponse.dry_run:type_name -> controller.v1.DryRun
+	86,  // 92: controller.v1.AlterQuotasResult.entity:type_name -> metadata.v1.QuotaEntity
+	81,  // 93: controller.v1.AlterQuotasResult.error:type_name -> controller.v1.Error
+	3,   // 94: controller.v1.UpdateFeaturesRequest.context:type_name -> controller.v1.RequestContext
+	68,  // 95: controller.v1.UpdateFeaturesRequest.updates:type_name -> controller.v1.FeatureUpdate
+	2,   // 96: controller.v1.FeatureUpdate.type:type_name -> controller.v1.FeatureUpdateType
+	70,  // 97: controller.v1.UpdateFeaturesResponse.features:type_name -> controller.v1.FeatureUpdateResult
+	71,  // 98: controller.v1.UpdateFeaturesResponse.dry_run:type_name -> controller.v1.DryRun
+	81,  // 99: controller.v1.FeatureUpdateResult.error:type_name -> controller.v1.Error
+	87,  // 100: controller.v1.DryRun.records:type_name -> metadata.v1.Record
+	73,  // 101: controller.v1.DryRun.partitions:type_name -> controller.v1.DryRunPartition
+	75,  // 102: controller.v1.DryRun.brokers:type_name -> controller.v1.DryRunBroker
+	76,  // 103: controller.v1.DryRun.before:type_name -> controller.v1.DryRunCluster
+	76,  // 104: controller.v1.DryRun.after:type_name -> controller.v1.DryRunCluster
+	72,  // 105: controller.v1.DryRun.values:type_name -> controller.v1.DryRunValue
+	74,  // 106: controller.v1.DryRunPartition.before:type_name -> controller.v1.DryRunState
+	74,  // 107: controller.v1.DryRunPartition.after:type_name -> controller.v1.DryRunState
+	3,   // 108: controller.v1.DiagnoseRequest.context:type_name -> controller.v1.RequestContext
+	79,  // 109: controller.v1.DiagnoseResponse.leaderless:type_name -> controller.v1.LeaderlessPartition
+	38,  // 110: controller.v1.LeaderlessPartition.logs:type_name -> controller.v1.ReplicaReport
+	6,   // 111: controller.v1.AdminService.CreateTopics:input_type -> controller.v1.CreateTopicsRequest
+	12,  // 112: controller.v1.AdminService.DeleteTopics:input_type -> controller.v1.DeleteTopicsRequest
+	16,  // 113: controller.v1.AdminService.ElectLeaders:input_type -> controller.v1.ElectLeadersRequest
+	20,  // 114: controller.v1.AdminService.UnregisterBroker:input_type -> controller.v1.UnregisterBrokerRequest
+	49,  // 115: controller.v1.AdminService.AlterConfigs:input_type -> controller.v1.AlterConfigsRequest
+	54,  // 116: controller.v1.AdminService.CreatePartitions:input_type -> controller.v1.CreatePartitionsRequest
+	58,  // 117: controller.v1.AdminService.AlterReassignments:input_type -> controller.v1.AlterReassignmentsRequest
+	88,  // 118: controller.v1.AdminService.DescribeUsage:input_type -> controller.v1.DescribeUsageRequest
+	62,  // 119: controller.v1.AdminService.AlterClientQuotas:input_type -> controller.v1.AlterClientQuotasRequest
+	67,  // 120: controller.v1.AdminService.UpdateFeatures:input_type -> controller.v1.UpdateFeaturesRequest
+	22,  // 121: controller.v1.AdminService.HoldBroker:input_type -> controller.v1.HoldBrokerRequest
+	24,  // 122: controller.v1.AdminService.RemoveBrokers:input_type -> controller.v1.RemoveBrokersRequest
+	28,  // 123: controller.v1.AdminService.DescribeBalance:input_type -> controller.v1.DescribeBalanceRequest
+	31,  // 124: controller.v1.AdminService.ApplyBalance:input_type -> controller.v1.ApplyBalanceRequest
+	33,  // 125: controller.v1.AdminService.ConfirmLineage:input_type -> controller.v1.ConfirmLineageRequest
+	35,  // 126: controller.v1.AdminService.ListAwaiting:input_type -> controller.v1.ListAwaitingRequest
+	41,  // 127: controller.v1.AdminService.ElectAwaiting:input_type -> controller.v1.ElectAwaitingRequest
+	43,  // 128: controller.v1.AdminService.ListStrays:input_type -> controller.v1.ListStraysRequest
+	77,  // 129: controller.v1.AdminService.Diagnose:input_type -> controller.v1.DiagnoseRequest
+	47,  // 130: controller.v1.AdminService.UndeleteTopic:input_type -> controller.v1.UndeleteTopicRequest
+	10,  // 131: controller.v1.AdminService.CreateTopics:output_type -> controller.v1.CreateTopicsResponse
+	14,  // 132: controller.v1.AdminService.DeleteTopics:output_type -> controller.v1.DeleteTopicsResponse
+	18,  // 133: controller.v1.AdminService.ElectLeaders:output_type -> controller.v1.ElectLeadersResponse
+	21,  // 134: controller.v1.AdminService.UnregisterBroker:output_type -> controller.v1.UnregisterBrokerResponse
+	52,  // 135: controller.v1.AdminService.AlterConfigs:output_type -> controller.v1.AlterConfigsResponse
+	56,  // 136: controller.v1.AdminService.CreatePartitions:output_type -> controller.v1.CreatePartitionsResponse
+	60,  // 137: controller.v1.AdminService.AlterReassignments:output_type -> controller.v1.AlterReassignmentsResponse
+	89,  // 138: controller.v1.AdminService.DescribeUsage:output_type -> controller.v1.DescribeUsageResponse
+	65,  // 139: controller.v1.AdminService.AlterClientQuotas:output_type -> controller.v1.AlterClientQuotasResponse
+	69,  // 140: controller.v1.AdminService.UpdateFeatures:output_type -> controller.v1.UpdateFeaturesResponse
+	23,  // 141: controller.v1.AdminService.HoldBroker:output_type -> controller.v1.HoldBrokerResponse
+	25,  // 142: controller.v1.AdminService.RemoveBrokers:output_type -> controller.v1.RemoveBrokersResponse
+	29,  // 143: controller.v1.AdminService.DescribeBalance:output_type -> controller.v1.DescribeBalanceResponse
+	32,  // 144: controller.v1.AdminService.ApplyBalance:output_type -> controller.v1.ApplyBalanceResponse
+	34,  // 145: controller.v1.AdminService.ConfirmLineage:output_type -> controller.v1.ConfirmLineageResponse
+	36,  // 146: controller.v1.AdminService.ListAwaiting:output_type -> controller.v1.ListAwaitingResponse
+	42,  // 147: controller.v1.AdminService.ElectAwaiting:output_type -> controller.v1.ElectAwaitingResponse
+	44,  // 148: controller.v1.AdminService.ListStrays:output_type -> controller.v1.ListStraysResponse
+	78,  // 149: controller.v1.AdminService.Diagnose:output_type -> controller.v1.DiagnoseResponse
+	48,  // 150: controller.v1.AdminService.UndeleteTopic:output_type -> controller.v1.UndeleteTopicResponse
+	131, // [131:151] is the sub-list for method output_type
+	111, // [111:131] is the sub-list for method input_type
+	111, // [111:111] is the sub-list for extension type_name
+	111, // [111:111] is the sub-list for extension extendee
+	0,   // [0:111] is the sub-list for field type_name
 }
 
 func init() { file_controller_v1_admin_proto_init() }
