@@ -127,6 +127,8 @@ func TestARiskyPlanChangesNothingWithoutAConfirmation(t *testing.T) {
 			file := "scope: {kinds: [acls]}\ngroups: [{name: harmless, configs: {consumer.session.timeout.ms: 50000}}]" + strings.Replace(shop, c[0], c[1], 1)
 			m.refuses(file, "--prune", exit.CodeFailed, c[2], "there is no terminal to confirm 1 change,", "--yes")
 		}
+		m.refuses("scope: {kinds: [acls], prefix: bill}\nacls: []\ntopics: [{name: orders, state: absent}]", "--prune", exit.CodeFailed,
+			"stdin:3: topic orders lies outside the scope of its file", "2 changes, such as: delete topic orders")
 		m.refuses("topics: [{name: orders, state: absent}]", "--dry-run --yes", exit.CodeOK, "delete topic orders", "nothing was changed")
 		m.apply("topics: [{name: orders, state: absent}]", "--yes", exit.CodeOK, "applied 1 step")
 		if _, exists := m.Image().TopicByName("orders"); exists {
@@ -146,6 +148,8 @@ func TestAnImpossibleStepPreventsAllOthers(t *testing.T) {
 			"topics:\n- {name: a, replication_factor: 1, configs: {min.insync.replicas: 3}}": "stdin:3: topic a: min.insync.replicas=3 is larger",
 			"topics:\n- {name: a, configs: {retention.m: 1}}":                                "stdin:3: topic a: \"retention.m\" is not",
 			"users:\n- {name: a, password_env: SKIFF_TEST_UNSET}":                            "stdin:3: user a: the variable SKIFF_TEST_UNSET has no password",
+			"brokers:\n- {id: 7, configs: {max.connections: 5}}":                             "stdin:3: broker 7: there is no such broker",
+			"topics:\n- {name: orders, partitions: 1}\n---\nas_of: 5\nacls: []":              "cannot shrink to 1",
 			"users:\n- {name: a, password_file: /missing}":                                   "stdin:3: user a: open /missing",
 		} {
 			m.refuses(harmless+file, "--yes", exit.CodeUsage, text, "nothing was changed")
@@ -155,7 +159,6 @@ func TestAnImpossibleStepPreventsAllOthers(t *testing.T) {
 			"groups:\n- {name: g, configs: {consumer.session.timeout.ms: 1}}":       `stdin:3: group "g":`,
 			"quotas:\n- {ip: 10.0.0.1, limits: {producer_byte_rate: 1}}":            `stdin:3: quota of ip "10.0.0.1":`,
 			"brokers:\n- {id: 1, configs: {unclean.leader.election.enable: false}}": "stdin:3: broker 1:",
-			"brokers:\n- {id: 7, configs: {max.connections: 5}}":                    "broker 7",
 		} {
 			m.refuses(harmless+file, "--yes", exit.CodeFailed, text)
 		}
@@ -317,5 +320,6 @@ func TestExportFailsRatherThanListTooLittle(t *testing.T) {
 		fails(brokers, "", "broker 2 is down")
 		c.Quorum.Crash(c.Quorum.Nodes[0])
 		fails(quorum, "", "no active controller")
+		fails(brokers, "--kind quotas", "may be stale")
 	})
 }

@@ -150,7 +150,7 @@ func TestAnUndoNamesWhatItCannotBringBack(t *testing.T) {
 			"skip topic grown it has 2 partitions and cannot shrink to 1", "skip topic lost no broker has reported a log",
 			"skip topic holed no broker has the records of 1 of its partitions next: `skiff topic undelete --id",
 			"skip topic taken the name now has the id "+taken.ID().String(), "--name taken-old", "skip user alice",
-			fmt.Sprint("skip broker ", lost.ID, " broker ", lost.ID, " is not registered"), "the undo is incomplete")
+			fmt.Sprint("skip broker ", lost.ID, " there is no such broker"), "the undo is incomplete")
 		var names []string
 		for topic := range m.Image().Topics() {
 			names = append(names, topic.Name())
@@ -163,6 +163,32 @@ func TestAnUndoNamesWhatItCannotBringBack(t *testing.T) {
 			t.Errorf("want 5 records, got %q", got)
 		}
 		m.apply("topics: [{name: holed}]", "", exit.CodeOK, "create topic holed") // without an id, nothing is undeleted
+	})
+}
+
+func TestAnUndeletedTopicNeverHasTheRetentionThatItWasDeletedWith(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := newManaged(t, 1, false)
+		m.CreateTopic("a", 1, 3, nil)
+		m.CreateTopic("b", 1, 3, nil)
+		fillTopic(t, m.Cluster, "a", 5)
+		m.apply("topics: [{name: a, replication_factor: 1}]", "--yes", exit.CodeOK) // two strays have the old factor
+		moment := fmt.Sprint(m.Image().AppliedOffset())
+		m.byHand("config set topic a retention.ms=1000", "topic delete a b --yes")
+		undo := m.admin.output(t, "export --as-of "+moment)
+		ctx, kill := context.WithCancel(t.Context())
+		defer kill()
+		if _, err := m.interrupted(ctx, undo, kill); err == nil || len(m.Partition("a", 0).Replicas) != 1 {
+			t.Fatalf("got %v and %v, want a run that ends after the first undelete", err, m.Partition("a", 0))
+		}
+		time.Sleep(6 * time.Minute) // brokers apply the retention every five minutes
+		if got := m.admin.output(t, "topic consume a"); strings.Count(got, "\n") != 5 {
+			t.Errorf("want 5 records, got %q", got)
+		}
+		m.byHand("config set cluster log.retention.ms=1000")
+		m.refuses(m.admin.output(t, "export --prefix b --as-of "+moment), "--prune", exit.CodeFailed,
+			"undelete topic b retention.ms: the default has changed since that moment", "(86400000 -> 1000)")
 	})
 }
 
@@ -181,8 +207,8 @@ func (m *managed) interrupted(ctx context.Context, file string, stop func()) (*p
 	last := 0
 	r := &remote.Remote{
 		Cluster: c, Context: session.RequestContext, Warn: func(string) {},
-		Credential: func(_ manifest.User, id fsm.ScramID) (*controllerv1.ScramUpsertion, error) {
-			return security.ScramUpsertion(id.User, id.Mechanism, security.ScramIterations, "secret")
+		Salt: func(_ manifest.User, c *controllerv1.ScramUpsertion) (*controllerv1.ScramUpsertion, error) {
+			return security.ScramUpsertion(c.GetName(), fsm.ScramMechanism(c.GetMechanism()), c.GetIterations(), "secret")
 		},
 		Progress: func(phase string, done, total int) {
 			if phase == "applying" && done > last && done < total {

@@ -80,9 +80,12 @@ func (a *Admin) closePrivate() {
 	}
 }
 
+// AwaitBrokers waits until the brokers have caught up with the active controller. The error says why they have not.
+func (a *Admin) AwaitBrokers(ctx context.Context) error { return a.awaitBrokers(ctx, a.Kafka) }
+
 // ReadCurrent calls read after the brokers have caught up with the active controller. It warns if they have not.
 func (a *Admin) ReadCurrent(ctx context.Context, read func() error) error {
-	behind := a.awaitBrokers(ctx, a.Kafka)
+	behind := a.AwaitBrokers(ctx)
 	err := read()
 	if err == nil && behind != nil {
 		a.Warnings = append(a.Warnings, fmt.Sprint("the result may be stale: ", behind))

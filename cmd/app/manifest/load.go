@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"unicode/utf8"
 
 	"gopkg.in/yaml.v3"
 
@@ -26,6 +27,7 @@ const (
 // and each counts as a file. The error names the first mistake, with its file and line.
 func Load(paths []string, stdin io.Reader) (*Manifest, error) {
 	p := &parser{m: newManifest(), bytesLeft: inputBytesMax, nodesLeft: nodesMax}
+	p.m.OnlyUndo = true
 	for _, path := range paths {
 		files, err := []string{path}, error(nil)
 		if info, _ := os.Stat(path); path != "-" && info != nil && info.IsDir() {
@@ -107,7 +109,10 @@ func (p *parser) read(r io.Reader) error {
 	if p.bytesLeft -= int64(len(data)); p.bytesLeft < 0 {
 		return fmt.Errorf("%s: the input is larger than %d MiB", p.file, inputBytesMax>>20)
 	}
-	lines := append([]byte("\n"), data...)
+	if !utf8.Valid(data) {
+		return fmt.Errorf("%s:1: the input is not UTF-8", p.file)
+	}
+	lines := append([]byte("\n"), bytes.TrimPrefix(data, []byte("\ufeff"))...)
 	if bytes.Count(lines, []byte("\n"+firstLine)) > bytes.Count(lines, []byte("\n"+lastLine)) {
 		return fmt.Errorf("%s:%d: the export is incomplete: it has the line %q but not the line %q; export again, or remove both",
 			p.file, bytes.Count(lines, []byte("\n")), firstLine, lastLine)

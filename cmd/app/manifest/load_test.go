@@ -17,6 +17,7 @@ func load(text string) (*Manifest, error) { return Load([]string{"-"}, strings.N
 var wrongFiles = []struct{ text, want string }{
 	{"", "stdin:1: the input is empty"},
 	{"# nothing\n---\n", "stdin:1: the input is empty"},
+	{"\xff\xfe#\x00", "stdin:1: the input is not UTF-8"},
 	{"{}", "stdin:1: the document lists nothing"},
 	{"skiff: no controller is active", `stdin:1: unknown key "skiff"`},
 	{"just text", "stdin:1: expected lines of the form key: value"},

@@ -23,6 +23,8 @@ type Manifest struct {
 	Unscoped Position
 	// AsOf is the metadata offset of an export of the past, and nil otherwise.
 	AsOf *int64
+	// Undo is set if any file is from such an export, and OnlyUndo if all are. The past may be impossible to bring back.
+	Undo, OnlyUndo bool
 
 	Topics map[string]Topic
 	// Configs has an element for each listed topic, group and broker, and for the cluster if it is listed.
@@ -34,8 +36,8 @@ type Manifest struct {
 
 	// At says where an object is listed. Its keys are those of Configs, ACLs, Quotas and Users.
 	At map[fmt.Stringer]Position
-	// Omitted names what an export has left out, because Skiff would refuse it.
-	Omitted []string
+	// Omitted names what an export has left out. Outside names what a file lists beyond its own scope.
+	Omitted, Outside []string
 }
 
 // Position is a place in a file, such as "teams/a.yaml:12".
@@ -73,16 +75,6 @@ func newManifest() *Manifest {
 		Topics: map[string]Topic{}, Configs: map[fsm.ConfigResource]map[string]string{}, ACLs: map[fsm.ACL]bool{},
 		Quotas: map[fsm.QuotaEntity]map[string]float64{}, Users: map[UserName]User{}, At: map[fmt.Stringer]Position{},
 	}
-}
-
-// IsUndo reports whether the manifest is from an export of the past. Some of that may be impossible to bring back.
-func (m *Manifest) IsUndo() bool {
-	for _, t := range m.Topics {
-		if !t.ID.IsZero() {
-			return true
-		}
-	}
-	return m.AsOf != nil
 }
 
 // Covers reports whether an object lies wholly in the scope of one file. See [Scope.Covers].

@@ -19,6 +19,9 @@ type parser struct {
 	m *Manifest
 	// file is the name in errors. A relative password_file is in dir.
 	file, dir string
+	// scoped is the scope of the current document, or nil. undo is set if it has as_of or a topic id.
+	scoped    *Scope
+	undo      bool
 	bytesLeft int64
 	nodesLeft int
 	err       error
@@ -43,7 +46,9 @@ func (p *parser) claim(n *yaml.Node, object fmt.Stringer) {
 	if first, twice := p.m.At[object]; twice {
 		p.fail(n, "%s is listed twice, first at %s", object, first)
 	}
-	p.m.At[object] = p.at(n)
+	if p.m.At[object] = p.at(n); p.scoped != nil && !p.scoped.Covers(object) {
+		p.m.Outside = append(p.m.Outside, fmt.Sprint(p.at(n), ": ", object))
+	}
 }
 
 // content returns the children of a list or a mapping. n is nil for a missing key, which has none. A key without a

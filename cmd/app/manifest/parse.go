@@ -32,7 +32,7 @@ func (p *parser) document(n *yaml.Node) {
 		keys = append(keys, string(k))
 	}
 	doc := p.fields(n, keys...)
-	if doc.values["as_of"] != nil {
+	if p.scoped, p.undo = nil, doc.values["as_of"] != nil; p.undo {
 		p.m.AsOf = new(p.number(doc, "as_of", 0, math.MaxInt64))
 	}
 	if doc.values["scope"] != nil {
@@ -60,6 +60,7 @@ func (p *parser) document(n *yaml.Node) {
 			readers[k](item)
 		}
 	}
+	p.m.Undo, p.m.OnlyUndo = p.m.Undo || p.undo, p.m.OnlyUndo && p.undo
 	if sections == 0 {
 		p.fail(n, "the document lists nothing; expected at least one of %s", join(AllKinds))
 	}
@@ -83,7 +84,7 @@ func (p *parser) scope(doc entry) {
 			p.fail(e.node, "the scope has the kind %s, but the file has no such section; write `%[1]s: []` if there are none", k)
 		}
 	}
-	p.m.Scopes = append(p.m.Scopes, s)
+	p.m.Scopes, p.scoped = append(p.m.Scopes, s), &s
 }
 
 func (p *parser) configs(e entry, r fsm.ConfigResource) {
@@ -130,6 +131,7 @@ func (p *parser) topic(n *yaml.Node) {
 	}
 	if id := p.text(e, "id"); id != "" {
 		var err error
+		p.undo = true
 		if t.ID, err = fsm.ParseUUID(id); err != nil || t.ID.IsZero() {
 			p.fail(e.values["id"], "%.60q is not a topic id; only an export with --as-of has this key", id)
 		}

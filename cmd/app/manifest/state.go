@@ -2,7 +2,9 @@ package manifest
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -19,7 +21,8 @@ type State struct {
 	Configs map[fsm.ConfigResource]map[string]string
 	ACLs    map[fsm.ACL]bool
 	Quotas  map[fsm.QuotaEntity]map[string]float64
-	Users   map[UserName][]fsm.ScramMechanism
+	// Users has the iterations of each credential.
+	Users map[UserName]map[fsm.ScramMechanism]int32
 }
 
 // LiveTopic is a topic of the cluster.
@@ -37,9 +40,10 @@ type Partition struct {
 	Replicas, ISR []int32
 }
 
-// Broker is a registered broker. It is Open if it can get new replicas now.
+// Broker is a registered broker.
 type Broker struct {
 	Rack string
+	// Open is set if the broker can get new replicas now.
 	Open bool
 }
 
@@ -47,8 +51,15 @@ type Broker struct {
 func NewState() *State {
 	return &State{
 		Topics: map[string]LiveTopic{}, Brokers: map[int32]Broker{}, Configs: map[fsm.ConfigResource]map[string]string{},
-		ACLs: map[fsm.ACL]bool{}, Quotas: map[fsm.QuotaEntity]map[string]float64{}, Users: map[UserName][]fsm.ScramMechanism{},
+		ACLs: map[fsm.ACL]bool{}, Quotas: map[fsm.QuotaEntity]map[string]float64{}, Users: map[UserName]map[fsm.ScramMechanism]int32{},
 	}
+}
+
+// Manages reports false for the configs of a node that is not a broker. Kafka's protocol cannot list them.
+func (s *State) Manages(r fsm.ConfigResource) bool {
+	id, _ := strconv.ParseInt(r.Name, 10, 32)
+	_, registered := s.Brokers[int32(id)]
+	return registered || KindOf(r) != Brokers
 }
 
 // Factors returns the fewest and the most replicas of a partition.
@@ -87,7 +98,7 @@ func (s *State) Export(scope Scope, asOf *int64) *Manifest {
 	}
 	for name, has := range s.Users {
 		if scope.Covers(name) && len(has) == 1 {
-			m.Users[name] = User{Mechanism: has[0]}
+			m.Users[name] = User{Mechanism: slices.Collect(maps.Keys(has))[0]}
 		} else if scope.Covers(name) {
 			m.Users[name] = User{}
 		}
@@ -109,6 +120,8 @@ func (s *State) exportResource(m *Manifest, r fsm.ConfigResource) {
 	configs := map[string]string{}
 	for key, value := range s.Configs[r] {
 		switch err := CheckConfig(r, key, value); {
+		case !s.Manages(r):
+			m.Omitted = append(m.Omitted, fmt.Sprintf("%s of node %s, which is not a broker", key, r.Name))
 		case err == nil:
 			configs[key] = value
 		case !ofMoves(key):

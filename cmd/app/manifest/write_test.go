@@ -3,6 +3,7 @@ package manifest
 import (
 	"bytes"
 	"reflect"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -69,9 +70,14 @@ func stateOf(m *Manifest) *State {
 		partitions[0].Replicas = make([]int32, max(t.ReplicationFactor, 1))
 		s.Topics[name] = LiveTopic{Partitions: partitions}
 	}
+	for r := range m.Configs {
+		if id, err := strconv.ParseInt(r.Name, 10, 32); err == nil && KindOf(r) == Brokers {
+			s.Brokers[int32(id)] = Broker{}
+		}
+	}
 	for name, u := range m.Users {
-		if s.Users[name] = []fsm.ScramMechanism{fsm.ScramSHA256, fsm.ScramSHA512}; u.Mechanism != 0 {
-			s.Users[name] = []fsm.ScramMechanism{u.Mechanism}
+		if s.Users[name] = map[fsm.ScramMechanism]int32{fsm.ScramSHA256: 4096, fsm.ScramSHA512: 4096}; u.Mechanism != 0 {
+			s.Users[name] = map[fsm.ScramMechanism]int32{u.Mechanism: 4096}
 		}
 	}
 	return s
@@ -106,7 +112,7 @@ func TestNoPartOfAnExportIsAccepted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, file := range []string{example, string(topicsOnly)} {
+	for _, file := range []string{example, string(topicsOnly), "\ufeff" + example} {
 		for n := range len(file) - 1 {
 			if _, err := load(file[:n]); err == nil {
 				t.Fatalf("accepted:\n%s", file[:n])
@@ -120,6 +126,7 @@ func TestExportOmitsWhatSkiffManagesAndNamesWhatItLacks(t *testing.T) {
 	s.Topics["__consumer_offsets"] = LiveTopic{Internal: true}
 	s.Configs[fsm.TopicResource("__consumer_offsets")] = map[string]string{"cleanup.policy": "compact"}
 	s.Configs[fsm.TopicResource("orders")]["leader.replication.throttled.replicas"] = "*"
+	s.Brokers[1] = Broker{}
 	s.Configs[fsm.BrokerResource("1")] = map[string]string{"leader.replication.throttled.rate": "5"}
 	if got := export(t, s); got != example {
 		t.Errorf("got\n%s", got)
@@ -127,8 +134,9 @@ func TestExportOmitsWhatSkiffManagesAndNamesWhatItLacks(t *testing.T) {
 	s.Configs[fsm.BrokerResource("1")]["listener.name.ssl.ssl.keystore.password"] = "hunter2"
 	s.Configs[fsm.GroupResource("queue")] = map[string]string{"share.session.timeout.ms": "50000"}
 	s.ACLs[fsm.ACL{ResourceType: 2, ResourceName: "a", Principal: "User:a", Host: "example.com", Operation: 3}] = true
+	s.Configs[fsm.BrokerResource("101")] = map[string]string{"max.connections": "5"}
 	got := export(t, s)
-	if _, err := load(got); err != nil || strings.Count(got, "\n# Left out: ") != 3 || strings.Contains(got, "hunter2") {
+	if _, err := load(got); err != nil || strings.Count(got, "\n# Left out: ") != 4 || strings.Contains(got, "hunter2") {
 		t.Errorf("got %v\n%s", err, got)
 	}
 }

@@ -78,12 +78,15 @@ The exit code is 10 if --check finds a difference, or if an undo is incomplete.`
 func (a Apply) Run(ctx context.Context, s *session.Session, m *manifest.Manifest) error {
 	progress := output.ProgressOf(a.Stderr)
 	defer progress.Clear()
-	r, err := connect(ctx, s, progress, m.IsUndo())
+	r, err := connect(ctx, s, progress, m.Undo)
 	if err != nil {
 		return err
 	}
 	defer r.Cluster.Close()
-	r.Credential = credential
+	r.Salt = salt
+	if n := len(m.Outside); n > 0 {
+		r.Warn(fmt.Sprintf("%s lies outside the scope of its file (%s in all)", m.Outside[0], human.Count(n, "object")))
+	}
 	r.Progress = func(phase string, done, total int) {
 		progress.Update(output.Task{Name: phase, Done: int64(done), Total: int64(total), Unit: "steps"})
 	}
@@ -112,7 +115,7 @@ func (a Apply) Run(ctx context.Context, s *session.Session, m *manifest.Manifest
 		return err
 	}
 	fmt.Fprintf(progress, "applied %s%s\n", human.Count(len(p.Steps), "step"), movesNote(p))
-	if len(p.Skipped) > 0 && m.IsUndo() {
+	if len(p.Skipped) > 0 && m.Undo {
 		return unfinished(p.Skipped[0].Next, "the undo is incomplete in %s; the first is %s: %s",
 			human.Count(len(p.Skipped), "place"), p.Skipped[0].Name, p.Skipped[0].Reason)
 	}
@@ -132,7 +135,7 @@ func movesNote(p *plan.Plan) string {
 	return ""
 }
 
-func credential(u manifest.User, id fsm.ScramID) (*controllerv1.ScramUpsertion, error) {
+func salt(u manifest.User, c *controllerv1.ScramUpsertion) (*controllerv1.ScramUpsertion, error) {
 	password, source := os.Getenv(u.PasswordEnv), "the variable "+u.PasswordEnv
 	if u.PasswordFile != "" {
 		data, err := config.ReadBounded(u.PasswordFile)
@@ -145,5 +148,5 @@ func credential(u manifest.User, id fsm.ScramID) (*controllerv1.ScramUpsertion, 
 	if password == "" {
 		return nil, errors.New(source + " has no password")
 	}
-	return security.ScramUpsertion(id.User, id.Mechanism, security.ScramIterations, password)
+	return security.ScramUpsertion(c.GetName(), fsm.ScramMechanism(c.GetMechanism()), c.GetIterations(), password)
 }

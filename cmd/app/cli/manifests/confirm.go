@@ -26,15 +26,16 @@ func (a Apply) confirmed(ctx context.Context, r *remote.Remote, m *manifest.Mani
 	if len(steps) == 0 || a.Yes {
 		return p, nil
 	}
-	var risks []string
+	lists := map[int][]string{} // deletions first, then other losses of records
 	for i, s := range steps {
-		risks = append(risks, s.Name+": "+riskText(changes[i]))
+		rank := slices.Index([]bool{s.Action == plan.Delete, changes[i].Loss != nil, true}, true)
+		lists[rank] = append(lists[rank], fmt.Sprintf("%s %s: %s", verbOf(s), s.Name, riskText(changes[i])))
 	}
-	if err := ask(ctx, risks); err != nil {
+	if err := ask(ctx, slices.Concat(lists[0], lists[1], lists[2])); err != nil {
 		return nil, err
 	}
 	again, err := r.Plan(ctx, m, a.Options)
-	if err == nil && !slices.EqualFunc(p.Steps, again.Steps, (*plan.Step).Equal) {
+	if err == nil && !slices.EqualFunc(p.Steps, again.Steps, (*plan.Step).Confirms) {
 		err = exit.Failed("run the command again to see the new plan", "the cluster has changed since the plan; nothing was changed")
 	}
 	return again, err
@@ -47,7 +48,7 @@ func ask(ctx context.Context, risks []string) error {
 	tty, err := os.OpenFile("/dev/tty", os.O_RDWR, 0)
 	if err != nil {
 		return exit.Failed("read the plan, then run `skiff apply` with --yes",
-			"there is no terminal to confirm %s, the first being %s; nothing was changed", count, risks[0])
+			"there is no terminal to confirm %s, such as: %s; nothing was changed", count, risks[0])
 	}
 	defer tty.Close()
 	defer context.AfterFunc(ctx, func() { tty.Close() })()
@@ -55,7 +56,10 @@ func ask(ctx context.Context, risks []string) error {
 	for _, risk := range risks[:min(len(risks), risksShown)] {
 		fmt.Fprintln(w, "!", human.Printable(risk))
 	}
-	fmt.Fprintf(w, "apply the plan, with %s that may do harm? [y/N] ", count)
+	if more := len(risks) - risksShown; more > 0 {
+		fmt.Fprintf(w, "! and %d more, which the plan lists\n", more)
+	}
+	fmt.Fprintf(w, "confirm %s and apply the plan? [y/N] ", count)
 	answer, err := bufio.NewReader(io.LimitReader(tty, 1024)).ReadString('\n')
 	if err != nil || !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer))) {
 		return exit.Failed("answer y, or use --yes", "not confirmed; nothing was changed")

@@ -56,11 +56,15 @@ var verbs = map[plan.Action]string{
 	plan.AddAllow: "add", plan.AddDeny: "add", plan.RemoveAllow: "remove", plan.RemoveDeny: "remove",
 }
 
+func verbOf(s *plan.Step) string { return cmp.Or(verbs[s.Action], "change") }
+
 func addStep(table *output.Rows, s *plan.Step) {
-	table.Add(cmp.Or(verbs[s.Action], "change"), s.Name)
+	table.Add(verbOf(s), s.Name)
 	for _, c := range s.Changes {
 		switch {
 		case c.Key == plan.KeyState:
+		case c.Old == nil && c.New == nil:
+			table.Note(c.Key + ": the default has changed since that moment")
 		case s.Action == plan.Create:
 			table.Note(c.Key + ": " + valueText(c.New))
 		default:

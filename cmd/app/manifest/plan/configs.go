@@ -18,7 +18,11 @@ func (b *builder) serverAndGroupConfigs() {
 	}
 	for _, r := range union(notTopics(b.want.Configs), notTopics(b.have.Configs), manifest.CompareResources) {
 		s := b.step(Configure, r, b.configChanges(r, b.have.Configs[r])...)
-		if _, listed := b.want.Configs[r]; listed || len(s.Changes) > 0 && b.prunes(r) {
+		switch _, listed := b.want.Configs[r]; {
+		case len(s.Changes) == 0:
+		case !b.have.Manages(r) && listed:
+			b.impossible(s, "`skiff broker list` shows the ids", "there is no such broker")
+		case b.have.Manages(r) && (listed || b.prunes(r)):
 			b.configure(r, s)
 		}
 	}
@@ -40,37 +44,40 @@ func (b *builder) configChanges(r fsm.ConfigResource, has map[string]string) []*
 }
 
 func (b *builder) configure(r fsm.ConfigResource, s *Step) {
-	if len(s.Changes) == 0 {
-		return
-	}
-	item, after := &controllerv1.AlterConfigsResource{Type: int32(r.Type), Name: r.Name}, map[string]string{}
-	maps.Copy(after, b.have.Configs[r])
-	for _, c := range s.Changes {
-		change := &controllerv1.ConfigChange{Key: c.Key, Value: c.New, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE}
-		if delete(after, c.Key); c.New != nil {
-			after[c.Key], change.Operation = *c.New, controllerv1.ConfigOperation_CONFIG_OPERATION_SET
-		}
-		item.Changes = append(item.Changes, change)
-	}
-	if b.add(s, item) {
+	changes, after := b.applyChanges(r, s.Changes)
+	if len(changes) > 0 && b.add(s, &controllerv1.AlterConfigsResource{Type: int32(r.Type), Name: r.Name, Changes: changes}) {
 		b.after[r] = after
 	}
 }
 
-// groupConfigs puts a change of a default that protects records into one request with the topics that change such a
-// key too. For example, a file lowers the cluster's retention and gives one topic a long one of its own. Between two
-// requests that topic would have the short retention.
+// applyChanges returns changes of configs as the controller takes them, and their result.
+func (b *builder) applyChanges(r fsm.ConfigResource, changes []*Change) (items []*controllerv1.ConfigChange, after map[string]string) {
+	after = map[string]string{}
+	maps.Copy(after, b.have.Configs[r])
+	for _, c := range changes {
+		operation := controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE
+		if delete(after, c.Key); c.New != nil {
+			after[c.Key], operation = *c.New, controllerv1.ConfigOperation_CONFIG_OPERATION_SET
+		}
+		items = append(items, &controllerv1.ConfigChange{Key: c.Key, Value: c.New, Operation: operation})
+	}
+	return items, after
+}
+
+// groupConfigs puts a weaker default into one request with the other changes of keys that protect records. For example,
+// a file lowers the cluster's retention and gives one topic a long one of its own. Between two requests that topic would
+// have the short retention. A stronger default only has to come first, which it does.
 func (b *builder) groupConfigs() {
 	var steps []*Step
-	defaultChanges := false
+	weaker := false
 	for _, s := range b.plan.Steps {
 		r, _ := s.Object.(fsm.ConfigResource)
-		guarded := func(c *Change) bool { return guardOf(r, c.Key) != nil }
-		if s.Action == Configure && !s.AfterUndelete && slices.ContainsFunc(s.Changes, guarded) {
-			steps, defaultChanges = append(steps, s), defaultChanges || manifest.KindOf(r) != manifest.Topics
+		if s.Action == Configure && slices.ContainsFunc(s.Changes, func(c *Change) bool { return guardOf(r, c.Key) != nil }) {
+			risky := slices.ContainsFunc(s.Changes, func(c *Change) bool { return c.Risk != "" })
+			steps, weaker = append(steps, s), weaker || risky && manifest.KindOf(r) != manifest.Topics
 		}
 	}
 	for _, s := range steps {
-		s.Together = defaultChanges
+		s.SameRequest = weaker
 	}
 }

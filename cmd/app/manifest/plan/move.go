@@ -25,7 +25,10 @@ func (b *builder) move(r fsm.ConfigResource, live manifest.LiveTopic, factor int
 		change.Old = new(fmt.Sprint(least, " to ", most))
 	}
 	s := b.step(Move, r, change)
-	if b.have.MovesHidden && least >= factor { // a move must not stop the other steps of such a caller
+	settled := func(p manifest.Partition) bool { // a move always has a replica that is not in sync
+		return len(p.Replicas) < int(factor) || len(p.Replicas) > int(factor) && len(p.ISR) == len(p.Replicas)
+	}
+	if b.have.MovesHidden && !slices.ContainsFunc(live.Partitions, settled) { // a move must not stop the other steps
 		b.skip(s, "check again later; changing the replication factor needs Alter on the cluster",
 			"a partition has %d replicas, not %d; it may be moving, which only Describe on the cluster shows", most, factor)
 		return false

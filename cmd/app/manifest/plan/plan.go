@@ -1,7 +1,7 @@
 // Package plan computes the steps that make a cluster match a manifest. It is pure.
 //
-// A plan depends only on the manifest and the present state, and each step is one atomic change. So a run that stops
-// after any step needs no cleanup: the next plan has the remaining steps.
+// A plan depends only on the manifest and the present state, and each step is one request. So a run that stops after
+// any step needs no cleanup: the next plan has the remaining steps.
 package plan
 
 import (
@@ -73,24 +73,27 @@ type Step struct {
 	Changes []*Change         `json:"changes"`
 	// Object is a key of [manifest.Manifest.At], or an [fsm.ScramID].
 	Object fmt.Stringer `json:"-"`
-	// Items are the step's part of the request to the controller, such as a CreatableTopic. A password has none yet.
+	// Items are the step's part of the request to the controller, such as a CreatableTopic. A credential lacks its password.
 	Items []proto.Message `json:"-"`
-	// AfterUndelete is set if the topic exists only after an earlier step.
-	AfterUndelete bool `json:"-"`
-	// Together is set for the steps that must be in one request; see [builder.groupConfigs].
-	Together bool `json:"-"`
+	// SameRequest is set for the steps that must take effect at once; see [builder.groupConfigs].
+	SameRequest bool `json:"-"`
 }
 
-// Equal reports whether two steps make the same changes with the same risks. Salts and new replicas may differ.
-func (s *Step) Equal(other *Step) bool {
+// Confirms reports whether a confirmation of s also holds for a step of a later plan. Salts and new replicas may differ.
+// Producers go on writing, so the records at risk may grow, but not to more than twice as many.
+func (s *Step) Confirms(other *Step) bool {
+	grown := func(a, b *Loss) bool {
+		return a != nil && b != nil && a.RecordsMax != nil && b.RecordsMax != nil && *b.RecordsMax > 2**a.RecordsMax
+	}
 	same := func(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
 	return s.StepID == other.StepID && (s.Action != Delete || proto.Equal(s.Items[0], other.Items[0])) &&
 		slices.EqualFunc(s.Changes, other.Changes, func(a, b *Change) bool {
-			return a.Key == b.Key && same(a.Old, b.Old) && same(a.New, b.New) && a.Risk == b.Risk
+			return a.Key == b.Key && same(a.Old, b.Old) && same(a.New, b.New) && a.Risk == b.Risk && !grown(a.Loss, b.Loss)
 		})
 }
 
-// Change is one value of an object. Old is nil for a new value, and New for a removed one.
+// Change is one value of an object. Old is nil for a new value, New for a removed one, and both for a
+// default that has changed since a topic was deleted.
 type Change struct {
 	Key string  `json:"key"`
 	Old *string `json:"old"`
@@ -149,6 +152,8 @@ type Options struct {
 	Refused map[StepID]Refusal
 	// Caller is nil if no ACL limits the caller.
 	Caller *Caller
+	// Past has the configs of the cluster and the brokers at the moment of an undo.
+	Past map[fsm.ConfigResource]map[string]string
 	// Defaults is called only if a change of configs could be a risk. It lacks the brokers that do not respond.
 	Defaults func() map[int32]Defaults
 }
@@ -183,22 +188,11 @@ func Build(want *manifest.Manifest, have *manifest.State, o Options) (*Plan, err
 }
 
 func (s *Step) rank() int {
-	rank := slices.Index(order, s.Action)
-	switch {
-	case s.AfterUndelete:
-		return slices.Index(order, Undelete)*len(order) + 1 + rank
-	case s.Together:
-		return rank*len(order) - 1
-	}
-	return rank * len(order)
+	return 2*slices.Index(order, s.Action) - oneIf(s.SameRequest)
 }
 
 func (b *builder) step(action Action, object fmt.Stringer, changes ...*Change) *Step {
-	s := &Step{StepID: StepID{action, object.String()}, At: b.want.At[object], Object: object, Changes: changes}
-	if r, ok := object.(fsm.ConfigResource); ok && manifest.KindOf(r) == manifest.Topics {
-		s.AfterUndelete = action != Undelete && b.have.Topics[r.Name].Deleted
-	}
-	return s
+	return &Step{StepID: StepID{action, object.String()}, At: b.want.At[object], Object: object, Changes: changes}
 }
 
 // add appends a step, and reports false if the controller has refused it before.

@@ -96,8 +96,8 @@ func TestRisksComeFromEffectiveValues(t *testing.T) {
 		{topic("retention.bytes: 6000"), topic(""), "the retention gets smaller (6000 -> 5000) [a]"},
 		{topic("retention.bytes: 4000"), topic(""), ""},
 		{"topics: []", cluster("log.retention.ms: 5"), ""},
-		{topic(""), topic("cleanup.policy: compact"), "compaction or deletion begins (delete -> compact) [a]"},
-		{topic("cleanup.policy: compact"), topic(""), "compaction or deletion begins (compact -> delete) [a]"},
+		{topic(""), topic("cleanup.policy: compact"), "the new cleanup policy removes records (delete -> compact) [a]"},
+		{topic("cleanup.policy: compact"), topic(""), "the new cleanup policy removes records (compact -> delete) [a]"},
 		{topic("cleanup.policy: 'compact,delete'"), topic("cleanup.policy: compact"), ""},
 		{topic("cleanup.policy: compact, min.compaction.lag.ms: 5"), topic("cleanup.policy: compact"), "compaction removes values sooner (5 -> 0) [a]"},
 		{topic("cleanup.policy: compact"), topic("cleanup.policy: compact, delete.retention.ms: 1"), "compaction removes tombstones sooner (86400000 -> 1) [a]"},
@@ -133,10 +133,10 @@ func TestASilentBrokerMayHaveAnyDefault(t *testing.T) {
 func TestADefaultChangesTogetherWithTheTopicsThatLeaveIt(t *testing.T) {
 	have := clusterOf(t, "topics: [{name: a}, {name: b}]")
 	topics := "topics: [{name: a, configs: {segment.ms: 5}}, {name: b, configs: {retention.ms: -1}}]\n"
-	for cluster, want := range map[string][]string{"log.retention.ms: 5": {"cluster", "topic b"}, "log.roll.ms: 5": nil} {
+	for cluster, want := range map[string][]string{"log.retention.ms: 5": {"cluster", "topic b"}, "log.retention.ms: -1": nil} {
 		var got []string
 		for i, s := range build(t, topics+"cluster: {configs: {"+cluster+"}}", have, Options{}).Steps {
-			if s.Together && i == len(got) {
+			if s.SameRequest && i == len(got) {
 				got = append(got, s.Name)
 			}
 		}
@@ -166,12 +166,51 @@ cluster: {configs: {log.roll.ms: 5}}
 acls: [{principal: 'User:a', topic: t, allow: [write], deny: [read]}]`, have, Options{Prune: true}))
 	want := []string{
 		"move topic more", "configure cluster", "configure topic more", "grow topic more", "create topic new",
-		"add-deny deny User:a from * to read topic literal t", "undelete topic back", "configure topic back",
+		"add-deny deny User:a from * to read topic literal t", "undelete topic back",
 		"add-allow allow User:a from * to write topic literal t", "remove-allow allow User:a from * to read topic literal t",
 		"remove-deny deny User:a from * to write topic literal t", "delete topic gone",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got\n%s", strings.Join(got, "\n"))
+	}
+}
+
+func TestAnUndeleteIsAssessedWithTheDefaultsOfItsMoment(t *testing.T) {
+	const id = "q83vEjRWeJASNFZ4kBI0Vg"
+	for _, c := range []struct{ then, now, deletedWith, listed, want string }{
+		{"", "", "retention.ms: 1", "", ""},
+		{"log.retention.ms: 5", "log.retention.ms: 5", "", "", ""},
+		{"", "log.retention.ms: 5", "", "", "the retention gets shorter (604800000 -> 5) [a]"},
+		{"", "log.retention.ms: 5", "retention.ms: 9", "retention.ms: 9", ""},
+		{"", "", "retention.ms: -1", "retention.ms: 9", "the retention gets shorter (-1 -> 9) [a]"},
+	} {
+		have := clusterOf(t, "cluster: {configs: {"+c.now+"}}\ntopics: [{name: a, configs: {"+c.deletedWith+"}}]")
+		a := have.Topics["a"]
+		a.ID, _ = fsm.ParseUUID(id)
+		a.Deleted = true
+		have.Topics["a"] = a
+		past := Options{Past: clusterOf(t, "cluster: {configs: {"+c.then+"}}").Configs}
+		p := build(t, "topics: [{name: a, id: "+id+", configs: {"+c.listed+"}}]", have, past)
+		if got := risksOf(p); got != c.want || len(p.Steps) != 1 {
+			t.Errorf("%+v: got %q in %q", c, got, names(p))
+		}
+	}
+}
+
+func TestAConfirmationEndsWhenMuchMoreIsAtRisk(t *testing.T) {
+	step := func(id byte, records int64) *Step {
+		have := clusterOf(t, "topics: [{name: a}]")
+		have.Topics["a"] = manifest.LiveTopic{ID: fsm.UUID{id}}
+		s := build(t, "topics: [{name: a, state: absent}]", have, Options{}).Steps[0]
+		s.Changes[0].Loss.RecordsMax = &records
+		return s
+	}
+	got := []bool{
+		step(1, 10).Confirms(step(1, 20)), step(1, 10).Confirms(step(1, 21)), step(1, 0).Confirms(step(1, 1)),
+		step(1, 10).Confirms(step(2, 10)),
+	}
+	if !slices.Equal(got, []bool{true, false, false, false}) {
+		t.Errorf("got %v", got)
 	}
 }
 
@@ -184,6 +223,8 @@ func TestACallerKeepsItsOwnAccess(t *testing.T) {
 		others    = "{principal: 'User:other', cluster: kafka-cluster, allow: [all]},"
 		everybody = "{principal: 'User:*', cluster: kafka-cluster, allow: [alter]},"
 		public    = "{principal: 'User:*', topic: ab, allow: [read]},"
+		open      = "{principal: 'User:*', topic: ab, allow: [all]},"
+		myDenial  = "{principal: 'User:me', topic: '*', deny: [all]},"
 		denial    = "{principal: 'User:*', cluster: kafka-cluster, deny: [all]},"
 	)
 	me, mapped := &Caller{Principals: []string{"User:me"}, Certain: true}, &Caller{Principals: []string{"User:CN=Me"}}
@@ -195,6 +236,7 @@ func TestACallerKeepsItsOwnAccess(t *testing.T) {
 	}{
 		{me, alter, "", true}, {me, alter + read, alter, true}, {me, everybody, "", true}, {me, alter, alter + denial, true},
 		{me, alter + read, alter + wider, false}, {me, alter + others + public, alter, false}, {me, everybody, alter, false},
+		{me, alter + open, alter, true}, {me, alter + open, alter + wider, false}, {me, alter, alter + myDenial, true},
 		{mapped, alter, "", true}, {mapped, alter + read, alter, false},
 		{super, alter + others, "", false}, {super, all, "", true}, {nil, all, denial, false},
 	} {
@@ -234,6 +276,10 @@ func TestReplicasAreChosenBySyncRackAndLoad(t *testing.T) {
 func TestAMoveThatTheCallerCannotSeeStopsNothing(t *testing.T) {
 	have := clusterOf(t, "topics: [{name: a, replication_factor: 3}]")
 	have.MovesHidden = true
+	if p := build(t, "topics: [{name: a, replication_factor: 2}]", have, Options{}); len(p.Steps) != 1 {
+		t.Errorf("all replicas are in sync, so there is no move; got %+v", p.Skipped)
+	}
+	have.Topics["a"].Partitions[0].ISR = []int32{1, 2}
 	p := build(t, "topics: [{name: a, replication_factor: 2, configs: {segment.ms: 5}}]", have, Options{})
 	if !slices.Equal(names(p), []string{"configure topic a"}) || len(p.Skipped) != 1 {
 		t.Errorf("got %q and %+v", names(p), p.Skipped)
@@ -241,9 +287,10 @@ func TestAMoveThatTheCallerCannotSeeStopsNothing(t *testing.T) {
 }
 
 func TestPasswordsAreSetOnceUnlessRequested(t *testing.T) {
+	type credentials = map[fsm.ScramMechanism]int32
 	const sha256, sha512 = fsm.ScramSHA256, fsm.ScramSHA512
 	for _, c := range []struct {
-		has     []fsm.ScramMechanism
+		has     credentials
 		entry   string
 		again   bool
 		want    string
@@ -251,12 +298,13 @@ func TestPasswordsAreSetOnceUnlessRequested(t *testing.T) {
 	}{
 		{nil, "password_env: A", false, "[256 512]", 0}, {nil, "", false, "[]", 1},
 		{nil, "password_env: A, mechanism: SCRAM-SHA-512", false, "[512]", 0},
-		{[]fsm.ScramMechanism{sha256}, "password_env: A", false, "[512]", 0}, // an interrupted run
-		{[]fsm.ScramMechanism{sha256}, "password_env: A, mechanism: SCRAM-SHA-256", false, "[]", 0},
-		{[]fsm.ScramMechanism{sha256}, "", true, "[]", 0},
-		{[]fsm.ScramMechanism{sha512}, "password_env: A", false, "[]", 0},
-		{[]fsm.ScramMechanism{sha256, sha512}, "password_env: A", false, "[]", 0},
-		{[]fsm.ScramMechanism{sha256, sha512}, "password_env: A, mechanism: SCRAM-SHA-512", true, "[256 512]", 0},
+		{credentials{sha256: iterationsOfFirst}, "password_env: A", false, "[512]", 0}, // an interrupted run
+		{credentials{sha256: 4096}, "password_env: A", false, "[]", 0},
+		{credentials{sha256: 4096}, "password_env: A, mechanism: SCRAM-SHA-256", false, "[]", 0},
+		{credentials{sha256: 4096}, "", true, "[]", 0},
+		{credentials{sha512: 4096}, "password_env: A", false, "[]", 0},
+		{credentials{sha256: 4096, sha512: 4096}, "password_env: A", false, "[]", 0},
+		{credentials{sha256: 4096, sha512: 4096}, "password_env: A, mechanism: SCRAM-SHA-512", true, "[256 512]", 0},
 	} {
 		have := clusterOf(t, "users: []")
 		have.Users["a"] = c.has

@@ -30,7 +30,7 @@ const forever = "9223372036854775807"
 var guards = []guard{
 	{topicconfig.RetentionMs, "the retention gets shorter", lowerLimit, "-1", "0", true, false},
 	{topicconfig.RetentionBytes, "the retention gets smaller", lowerLimit, "-1", "0", true, false},
-	{topicconfig.CleanupPolicy, "compaction or deletion begins", addsPolicy, "", "compact,delete", true, false},
+	{topicconfig.CleanupPolicy, "the new cleanup policy removes records", addsPolicy, "", "compact,delete", true, false},
 	{topicconfig.MinCompactionLagMs, "compaction removes values sooner", lowerLimit, forever, "0", true, true},
 	{topicconfig.DeleteRetentionMs, "compaction removes tombstones sooner", lowerLimit, forever, "0", true, true},
 	{topicconfig.MinInSyncReplicas, "fewer replicas acknowledge a write", lowerLimit, forever, "1", false, false},
@@ -83,14 +83,31 @@ func (b *builder) assessConfigs() {
 		r, _ := s.Object.(fsm.ConfigResource)
 		for _, c := range s.Changes {
 			if g := guardOf(r, c.Key); s.Action == Configure && g != nil {
-				b.assess(r, c, g)
+				b.assess(b.have.Configs, r, c, g)
 			}
+		}
+		if s.Action == Undelete && b.have.Topics[r.Name].Deleted {
+			b.assessUndelete(r, s)
+		}
+	}
+}
+
+// assessUndelete also looks at the keys that stay the same, because the defaults may have changed since the moment.
+func (b *builder) assessUndelete(r fsm.ConfigResource, s *Step) {
+	before := map[fsm.ConfigResource]map[string]string{r: b.have.Configs[r]}
+	maps.Copy(before, b.Past)
+	for _, g := range guards {
+		i := slices.IndexFunc(s.Changes, func(c *Change) bool { return c.Key == g.key })
+		if c := (&Change{Key: g.key}); i >= 0 {
+			b.assess(before, r, s.Changes[i], &g)
+		} else if b.assess(before, r, c, &g); c.Loss != nil {
+			s.Changes = append(s.Changes, c)
 		}
 	}
 }
 
 // assess looks at every broker, because each has its own defaults, and a replica can move to any of them.
-func (b *builder) assess(r fsm.ConfigResource, c *Change, g *guard) {
+func (b *builder) assess(before map[fsm.ConfigResource]map[string]string, r fsm.ConfigResource, c *Change, g *guard) {
 	if g.removes && len(b.have.Topics) == 0 && !b.have.Partial {
 		return // a new cluster has no records
 	}
@@ -103,8 +120,11 @@ func (b *builder) assess(r fsm.ConfigResource, c *Change, g *guard) {
 				continue
 			}
 		}
-		old, oldKnown := b.effective(b.have.Configs, r, g.key, broker)
+		old, oldKnown := b.effective(before, r, g.key, broker)
 		now, nowKnown := b.effective(b.after, r, g.key, broker)
+		if !oldKnown && !nowKnown { // both come from the same file
+			continue
+		}
 		if g.key == topicconfig.UncleanLeaderElectionEnable && !oldKnown {
 			old, oldKnown = g.safest, true
 		}
@@ -127,9 +147,8 @@ func (b *builder) lossOf(r fsm.ConfigResource, key string) *Loss {
 		return &Loss{Topics: []string{r.Name}}
 	}
 	loss := &Loss{Incomplete: b.have.Partial}
-	for name, t := range b.have.Topics {
-		_, had := b.have.Configs[fsm.TopicResource(name)][key]
-		if _, has := b.after[fsm.TopicResource(name)][key]; !has || t.Deleted && !had { // it gets the key in a later step
+	for name := range b.have.Topics {
+		if _, own := b.after[fsm.TopicResource(name)][key]; !own {
 			loss.Topics = append(loss.Topics, name)
 		}
 	}

@@ -71,33 +71,34 @@ func (b *builder) acl(a fsm.ACL, othersRemain bool) {
 	})
 }
 
-// checkOwnAccess refuses to remove a right of the caller, and to take or deny its right to change ACLs. Hosts do not
-// count, because the caller cannot know the address that a broker sees.
+// checkOwnAccess refuses to remove an ACL of the caller. It also refuses to take the rights that apply itself needs,
+// through a deny or by removing an ACL of all users. Hosts do not count, because the caller's address is unknown.
 func (b *builder) checkOwnAccess(changed, kept []fsm.ACL) {
 	if b.Caller == nil || len(changed) == 0 {
 		return
 	}
 	own := func(a fsm.ACL) bool { return slices.Contains(b.Caller.Principals, a.Principal) }
-	onCluster := func(a fsm.ACL) bool { return a.ResourceType == int32(authorizer.TypeCluster) }
 	before := slices.Collect(maps.Keys(b.have.ACLs))
-	certain := b.Caller.Certain || slices.ContainsFunc(before, func(a fsm.ACL) bool { return own(a) && onCluster(a) })
-	mayApply := func(a fsm.ACL, op authorizer.Operation) bool {
-		return onCluster(a) && includes(a, int32(op)) && (own(a) || !certain || a.Principal == everyone)
-	}
-	if b.Caller.ClusterAction && !slices.ContainsFunc(before, func(a fsm.ACL) bool { return mayApply(a, authorizer.ClusterAction) }) {
+	identified := b.Caller.Certain || slices.ContainsFunc(before, func(a fsm.ACL) bool { return own(a) && onCluster(a) })
+	mayBeOwn := func(a fsm.ACL) bool { return own(a) || a.Principal == everyone || !identified && onCluster(a) }
+	explains := func(a fsm.ACL) bool { return mayBeOwn(a) && onCluster(a) && includes(a, authorizer.ClusterAction) }
+	if b.Caller.ClusterAction && !slices.ContainsFunc(before, explains) {
 		return // a super user
 	}
 	for _, a := range changed {
-		needed, takes := a, false
+		needed, takes := authorizer.AlterConfigs, false
+		if onCluster(a) {
+			needed = authorizer.Alter
+		}
 		switch added := b.want.ACLs[a]; {
 		case added && a.Permission == manifest.Deny:
-			takes = mayApply(a, authorizer.Alter) || mayApply(a, authorizer.Describe)
-		case !added && a.Permission == manifest.Allow && (own(a) || mayApply(a, authorizer.Alter)):
-			if !own(a) {
-				needed.Operation = int32(authorizer.Alter)
+			takes = (own(a) || mayBeOwn(a) && onCluster(a)) && (includes(a, needed) || includes(a, authorizer.Describe))
+		case !added && a.Permission == manifest.Allow && (own(a) || mayBeOwn(a) && includes(a, needed)):
+			if own(a) {
+				needed = authorizer.Operation(a.Operation)
 			}
 			takes = !slices.ContainsFunc(kept, func(k fsm.ACL) bool {
-				return (own(k) || k.Principal == a.Principal || k.Principal == everyone) && replaces(k, needed)
+				return (own(k) || k.Principal == a.Principal || k.Principal == everyone) && includes(k, needed) && replaces(k, a)
 			})
 		}
 		if takes && b.err == nil {
@@ -107,18 +108,19 @@ func (b *builder) checkOwnAccess(changed, kept []fsm.ACL) {
 	}
 }
 
+func onCluster(a fsm.ACL) bool { return a.ResourceType == int32(authorizer.TypeCluster) }
+
 const everyone = "User:*"
 
-func includes(a fsm.ACL, operation int32) bool {
-	return a.Operation == operation || a.Operation == int32(authorizer.All)
+func includes(a fsm.ACL, op authorizer.Operation) bool {
+	return a.Operation == int32(op) || a.Operation == int32(authorizer.All)
 }
 
-// replaces reports whether k allows all that a allows, apart from the principal.
+// replaces reports whether k is an allow for all the names and hosts of a.
 func replaces(k, a fsm.ACL) bool {
 	covers := resourceOf(k) == resourceOf(a) || k.PatternType == manifest.Literal && k.ResourceName == "*" ||
 		k.PatternType == manifest.Prefixed && strings.HasPrefix(a.ResourceName, k.ResourceName)
-	return covers && k.ResourceType == a.ResourceType && k.Permission == manifest.Allow && includes(k, a.Operation) &&
-		(k.Host == "*" || k.Host == a.Host)
+	return covers && k.ResourceType == a.ResourceType && k.Permission == manifest.Allow && (k.Host == "*" || k.Host == a.Host)
 }
 
 // QuotaName returns the name of a quota's step, such as `quota of user "alice"`. The quotes keep the names unique.
@@ -160,15 +162,17 @@ func (b *builder) quotas() {
 	}
 }
 
-// users sets each missing credential. A request can set only one of a user (KIP-554), so a run can stop after the
-// first. A user with only SCRAM-SHA-256 therefore gets the second too, unless the file names the mechanism.
+// iterations is Kafka's default. A request can set only one credential of a user (KIP-554), so a run can stop after the
+// first. That one has iterationsOfFirst, so that the next run can tell it from a user who is meant to have only one.
+const iterations, iterationsOfFirst = 4096, 4097
+
 func (b *builder) users() {
 	for _, name := range slices.Sorted(maps.Keys(b.want.Users)) {
 		want, has := b.want.Users[name], b.have.Users[name]
 		for _, m := range []fsm.ScramMechanism{fsm.ScramSHA256, fsm.ScramSHA512} {
 			s := b.step(SetPassword, fsm.ScramID{User: string(name), Mechanism: m}, appears())
 			s.At = b.want.At[name]
-			exists, unfinished := slices.Contains(has, m), want.HasPassword() && m == fsm.ScramSHA512
+			exists, unfinished := has[m] > 0, has[fsm.ScramSHA256] == iterationsOfFirst && want.HasPassword()
 			missing := !exists && (want.Mechanism == m || want.Mechanism == 0 && (len(has) == 0 || unfinished))
 			if missing && !want.HasPassword() {
 				s.Name = name.String()
@@ -180,7 +184,11 @@ func (b *builder) users() {
 				s.Changes = []*Change{{Key: "password", Old: new("(hidden)"), New: new("(hidden)")}}
 			}
 			if missing || exists && b.SetPasswords && want.HasPassword() {
-				b.add(s)
+				item := &controllerv1.ScramUpsertion{Name: string(name), Mechanism: int32(m), Iterations: iterations}
+				if missing && want.Mechanism == 0 && m == fsm.ScramSHA256 {
+					item.Iterations = iterationsOfFirst
+				}
+				b.add(s, item)
 			}
 		}
 	}

@@ -57,10 +57,7 @@ func (b *builder) topic(r fsm.ConfigResource, want manifest.Topic) {
 	case !exists && want.ID.IsZero():
 		b.create(r, want)
 	case !exists || live.Deleted:
-		undelete := &controllerv1.UndeleteTopicRequest{TopicId: want.ID.Bytes(), Name: r.Name}
-		if b.add(b.step(Undelete, r, appears()), undelete) && exists {
-			b.update(r, want, live)
-		}
+		b.undelete(r, want, live)
 	default:
 		b.update(r, want, live)
 	}
@@ -85,6 +82,26 @@ func (b *builder) create(r fsm.ConfigResource, want manifest.Topic) {
 	}
 }
 
+// undelete gives the topic its configs in the same request. It may have been deleted with a retention that would remove
+// its records at once. live is empty if there has been no dry run.
+func (b *builder) undelete(r fsm.ConfigResource, want manifest.Topic, live manifest.LiveTopic) {
+	s := b.step(Undelete, r, appears())
+	item := &controllerv1.UndeleteTopicRequest{TopicId: want.ID.Bytes(), Name: r.Name, ReplicationFactor: want.ReplicationFactor}
+	if live.Deleted {
+		s.Changes = append(s.Changes, b.configChanges(r, b.have.Configs[r])...)
+	}
+	changes, after := b.applyChanges(r, s.Changes[1:])
+	if item.ConfigChanges = changes; !b.add(s, item) || !live.Deleted {
+		return
+	}
+	b.after[r] = after
+	b.grow(r, want, live)
+	if least, _ := live.Factors(); least < want.ReplicationFactor {
+		b.skip(b.step(Move, r, &Change{Key: KeyReplicationFactor}), "start more brokers, then apply the file again",
+			"it needs %d replicas, but only %d brokers can have one", want.ReplicationFactor, least)
+	}
+}
+
 func (b *builder) update(r fsm.ConfigResource, want manifest.Topic, live manifest.LiveTopic) {
 	factor, _ := live.Factors()
 	if want.ReplicationFactor > 0 && b.move(r, live, want.ReplicationFactor) {
@@ -93,13 +110,17 @@ func (b *builder) update(r fsm.ConfigResource, want manifest.Topic, live manifes
 	if s := b.step(Configure, r, b.configChanges(r, b.have.Configs[r])...); b.allowsMinISR(s, factor) {
 		b.configure(r, s)
 	}
+	b.grow(r, want, live)
+}
+
+func (b *builder) grow(r fsm.ConfigResource, want manifest.Topic, live manifest.LiveTopic) {
 	has := int32(len(live.Partitions))
 	if want.Partitions == 0 || want.Partitions == has {
 		return
 	}
 	change := &Change{Key: KeyPartitions, Old: new(fmt.Sprint(has)), New: new(fmt.Sprint(want.Partitions))}
 	if s := b.step(Grow, r, change); want.Partitions < has {
-		b.impossible(s, fmt.Sprintf("write `partitions: %d`, or create a topic with another name", has),
+		b.impossible(s, fmt.Sprintf("keep `partitions: %d`, or copy the records to a new topic", has),
 			"it has %d partitions and cannot shrink to %d", has, want.Partitions)
 	} else {
 		change.Risk = "keys move to other partitions, and partitions cannot be removed again"

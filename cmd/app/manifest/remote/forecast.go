@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -60,12 +61,8 @@ func synonymsOf(configs []kmsg.DescribeConfigsResponseResourceConfig) plan.Defau
 	d := plan.Defaults{}
 	for _, c := range configs {
 		for _, s := range c.ConfigSynonyms {
-			source := topicconfig.Source(s.Source)
-			if d[source] == nil {
-				d[source] = map[string]string{}
-			}
 			if s.Value != nil {
-				d[source][s.Name] = strings.TrimSpace(*s.Value)
+				put(d, topicconfig.Source(s.Source), s.Name, strings.TrimSpace(*s.Value))
 			}
 		}
 	}
@@ -110,22 +107,24 @@ func (r *Remote) countRecords(ctx context.Context, p *plan.Plan) {
 	}
 }
 
-// foreseeUndeletes adds each deleted topic to the state as a dry run of its undelete shows it. The topic may have been
+// tryUndeletes adds each deleted topic to the state as a dry run of its undelete shows it. The topic may have been
 // changed between the moment of the export and its deletion.
-func (r *Remote) foreseeUndeletes(ctx context.Context, m *manifest.Manifest, refused map[plan.StepID]plan.Refusal) error {
+func (r *Remote) tryUndeletes(ctx context.Context, m *manifest.Manifest, refused map[plan.StepID]plan.Refusal) error {
 	for _, name := range slices.Sorted(maps.Keys(m.Topics)) {
 		want, resource := m.Topics[name], fsm.TopicResource(name)
 		if _, exists := r.state.Topics[name]; exists || want.ID.IsZero() || want.Absent {
 			continue
 		}
-		resp, err := r.undelete(ctx, &controllerv1.UndeleteTopicRequest{TopicId: want.ID.Bytes(), Name: name, ValidateOnly: true})
+		resp, err := r.undelete(ctx, &controllerv1.UndeleteTopicRequest{
+			TopicId: want.ID.Bytes(), Name: name, ReplicationFactor: want.ReplicationFactor, ValidateOnly: true,
+		})
 		step, anyway := plan.StepID{Action: plan.Undelete, Name: resource.String()}, fmt.Sprint("`skiff topic undelete --id ", want.ID, "`")
 		switch empty := len(resp.GetEmptyPartitions()) + max(int(want.Partitions-resp.GetNumPartitions()), 0); {
 		case err != nil && !isRefusal(err):
 			return advice.QuorumError("undelete "+resource.String(), err)
 		case err != nil:
-			refused[step] = plan.Refusal{Reason: client.RefusalIn(err).Message,
-				Next: "`skiff topic undelete --list` shows what can be recovered; to start empty, remove the id from the file"}
+			next := cmp.Or(advice.ForCode(client.CodeOf(err)), "remove that cause, then repeat the undo")
+			refused[step] = plan.Refusal{Reason: client.RefusalIn(err).Message, Next: next}
 		case empty > 0:
 			refused[step] = plan.Refusal{Next: anyway + " recovers the others, and starts those empty",
 				Reason: fmt.Sprintf("no broker has the records of %d of its partitions", empty)}
@@ -134,6 +133,24 @@ func (r *Remote) foreseeUndeletes(ctx context.Context, m *manifest.Manifest, ref
 		}
 	}
 	return nil
+}
+
+// pastDefaults returns the configs of the cluster and the brokers at the moment of an undo. If the history lacks that
+// moment, it assumes that there were none. A default that is shorter than that of the files then counts as a risk.
+func (r *Remote) pastDefaults(ctx context.Context, m *manifest.Manifest) map[fsm.ConfigResource]map[string]string {
+	var then inspect.Result[*fsm.Image]
+	if m.AsOf != nil {
+		ctx, cancel := r.timed(ctx)
+		defer cancel()
+		then, _ = r.Cluster.ImageAt(ctx, fmt.Sprint(*m.AsOf))
+	}
+	past := map[fsm.ConfigResource]map[string]string{}
+	for resource := range r.state.Configs {
+		if resource == fsm.BrokerResource(resource.Name) {
+			past[resource] = configsOf(then.Value, resource)
+		}
+	}
+	return past
 }
 
 func (r *Remote) undelete(ctx context.Context, req *controllerv1.UndeleteTopicRequest) (*controllerv1.UndeleteTopicResponse, error) {

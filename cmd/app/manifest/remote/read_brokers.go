@@ -36,7 +36,7 @@ type brokerRights struct {
 func (r *Remote) readBrokers(ctx context.Context, q query) error {
 	r.state.Partial = true
 	err := r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) error {
-		return a.ReadCurrent(ctx, func() error { return r.describeCluster(ctx, a) })
+		return cmp.Or(awaitCurrent(ctx, a), r.describeCluster(ctx, a))
 	})
 	for _, k := range q.kinds {
 		if err != nil {
@@ -62,6 +62,21 @@ func (r *Remote) readBrokers(ctx context.Context, q query) error {
 		}
 	}
 	return err
+}
+
+// awaitCurrent fails if a broker's metadata may be old. That would give a wrong plan, or a file that prunes the newest
+// objects. Apache Kafka does not report the progress of all its brokers.
+func awaitCurrent(ctx context.Context, a *inspect.Admin) error {
+	req := &kmsg.ApiVersionsRequest{ClientSoftwareName: "skiff", ClientSoftwareVersion: "1"}
+	resp, err := req.RequestWith(ctx, a.Kafka)
+	isSkiff := func(f kmsg.ApiVersionsResponseSupportedFeature) bool { return f.Name == fsm.FeatureVersion }
+	if err != nil || !slices.ContainsFunc(resp.SupportedFeatures, isSkiff) {
+		return err
+	}
+	if err := a.AwaitBrokers(ctx); err != nil {
+		return exit.Failed("run `skiff doctor`, or pass --controllers", "the brokers' metadata may be stale: %w", err)
+	}
+	return nil
 }
 
 // refusedRead adds the next step to a broker's refusal.
@@ -97,7 +112,7 @@ func (r *Remote) readTopics(ctx context.Context, q query) error {
 		if err = r.listMoves(ctx, a, targets); err == nil {
 			resp, err = (&kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: q.changes}).RequestWith(ctx, a.Kafka)
 		}
-		return cmp.Or(err, r.listMoves(ctx, a, targets))
+		return cmp.Or(err, r.listMoves(ctx, a, targets), checkVisible(ctx, a, q.absent))
 	})
 	if err != nil {
 		return err
@@ -122,6 +137,24 @@ func (r *Remote) readTopics(ctx context.Context, q query) error {
 		}
 	}
 	return r.describeConfigs(ctx, resources)
+}
+
+// checkVisible fails for a topic that the caller may not describe. It would count as deleted already.
+func checkVisible(ctx context.Context, a *inspect.Admin, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	req := &kmsg.MetadataRequest{}
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	resp, err := req.RequestWith(ctx, a.Kafka)
+	for i := 0; err == nil && i < len(resp.Topics); i++ {
+		if t := resp.Topics[i]; t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+			return advice.ItemError("topic "+*cmp.Or(t.Topic, new("")), kerr.TopicAuthorizationFailed)
+		}
+	}
+	return err
 }
 
 func (r *Remote) listMoves(ctx context.Context, a *inspect.Admin, targets map[inspect.PartitionID][]int32) error {
@@ -166,7 +199,7 @@ func (r *Remote) readConfigsOf(ctx context.Context, k manifest.Kind, q query) er
 	}
 	needed := map[fsm.ConfigResource]bool{}
 	for i, resource := range slices.Concat(q.named, all) {
-		exists := k == manifest.Groups || slices.Contains(all, resource) // the dry run refuses an unknown broker
+		exists := k == manifest.Groups || slices.Contains(all, resource) // the plan refuses an unknown broker
 		if manifest.KindOf(resource) == k && exists && (i < len(q.named) || q.scoped != nil && q.scoped(resource)) {
 			needed[resource] = true
 		}
@@ -247,7 +280,7 @@ func (r *Remote) readQuotas(ctx context.Context) error {
 	defer cancel()
 	quotas, err := r.Cluster.Quotas(ctx, r.image)
 	for _, q := range quotas {
-		r.addQuota(q.Of, q.Key, q.Value)
+		put(r.state.Quotas, q.Of, q.Key, q.Value)
 	}
 	return err
 }

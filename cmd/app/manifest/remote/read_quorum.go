@@ -91,36 +91,44 @@ func (r *Remote) readImage() {
 		s.Topics[t.Name()], resources = live, append(resources, fsm.TopicResource(t.Name()))
 	}
 	for _, resource := range resources {
-		s.Configs[resource] = map[string]string{}
-		for _, e := range img.Configs(resource) {
-			s.Configs[resource][e.Key] = strings.TrimSpace(e.Value)
-		}
+		s.Configs[resource] = configsOf(img, resource)
 	}
 	for a := range img.ACLs() {
 		s.ACLs[a.Binding()] = true
 	}
 	for q := range img.Quotas() {
-		r.addQuota(q.Entity, q.Key, q.Value)
+		put(s.Quotas, q.Entity, q.Key, q.Value)
 	}
 	for c := range img.ScramCredentials() {
-		s.Users[manifest.UserName(c.User)] = append(s.Users[manifest.UserName(c.User)], c.Mechanism)
+		put(s.Users, manifest.UserName(c.User), c.Mechanism, c.Iterations)
 	}
+}
+
+// configsOf returns an empty map if img is nil.
+func configsOf(img *fsm.Image, resource fsm.ConfigResource) map[string]string {
+	configs := map[string]string{}
+	if img != nil {
+		for _, e := range img.Configs(resource) {
+			configs[e.Key] = strings.TrimSpace(e.Value)
+		}
+	}
+	return configs
 }
 
 func without(ids, removed []int32) []int32 {
 	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(removed, id) })
 }
 
-func (r *Remote) addQuota(entity fsm.QuotaEntity, key string, value float64) {
-	if r.state.Quotas[entity] == nil {
-		r.state.Quotas[entity] = map[string]float64{}
+// put sets m[outer][inner].
+func put[Outer, Inner comparable, V any](m map[Outer]map[Inner]V, outer Outer, inner Inner, value V) {
+	if m[outer] == nil {
+		m[outer] = map[Inner]V{}
 	}
-	r.state.Quotas[entity][key] = value
+	m[outer][inner] = value
 }
 
 func (r *Remote) addUsers(resp *controllerv1.ListScramCredentialsResponse) {
 	for _, c := range resp.GetCredentials() {
-		name := manifest.UserName(c.GetName())
-		r.state.Users[name] = append(r.state.Users[name], fsm.ScramMechanism(c.GetMechanism()))
+		put(r.state.Users, manifest.UserName(c.GetName()), fsm.ScramMechanism(c.GetMechanism()), c.GetIterations())
 	}
 }

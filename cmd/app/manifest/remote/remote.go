@@ -29,8 +29,8 @@ type Remote struct {
 	Progress func(phase string, done, total int)
 	// Context returns the context of a new request to the controller.
 	Context func(kind string) *controllerv1.RequestContext
-	// Credential salts the password of a user.
-	Credential func(manifest.User, fsm.ScramID) (*controllerv1.ScramUpsertion, error)
+	// Salt returns a credential like the given one, with the user's password.
+	Salt func(manifest.User, *controllerv1.ScramUpsertion) (*controllerv1.ScramUpsertion, error)
 
 	// image is the metadata of the last read from the quorum, and state the result of the last read.
 	image *fsm.Image
@@ -50,6 +50,8 @@ type query struct {
 	named  []fsm.ConfigResource
 	scoped func(fsm.ConfigResource) bool
 	asOf   string
+	// absent are the topics to delete.
+	absent []string
 	// changes is set if the state is for a plan.
 	changes bool
 }
@@ -106,6 +108,11 @@ func (r *Remote) Plan(ctx context.Context, m *manifest.Manifest, o Options) (*pl
 	q.configs = func(resource fsm.ConfigResource) bool {
 		return m.Configs[resource] != nil && !m.Topics[resource.Name].Absent
 	}
+	for name, t := range m.Topics {
+		if t.Absent {
+			q.absent = append(q.absent, name)
+		}
+	}
 	if o.Prune {
 		q.scoped = func(resource fsm.ConfigResource) bool { return m.Covers(resource) }
 	}
@@ -113,7 +120,7 @@ func (r *Remote) Plan(ctx context.Context, m *manifest.Manifest, o Options) (*pl
 		return nil, err
 	}
 	options := plan.Options{
-		Prune: o.Prune, SetPasswords: o.SetPasswords, Lenient: o.Check || m.IsUndo(),
+		Prune: o.Prune, SetPasswords: o.SetPasswords, Lenient: o.Check || m.OnlyUndo,
 		Refused: map[plan.StepID]plan.Refusal{}, Defaults: r.defaults(ctx),
 	}
 	var p *plan.Plan
@@ -132,9 +139,10 @@ func (r *Remote) Plan(ctx context.Context, m *manifest.Manifest, o Options) (*pl
 // validPlan plans again after a refusal, because a skipped step can make another one a risk.
 func (r *Remote) validPlan(ctx context.Context, m *manifest.Manifest, o plan.Options) (*plan.Plan, error) {
 	o.Caller = r.caller()
-	if err := r.foreseeUndeletes(ctx, m, o.Refused); err != nil {
+	if err := r.tryUndeletes(ctx, m, o.Refused); err != nil {
 		return nil, err
 	}
+	o.Past = r.pastDefaults(ctx, m)
 	for {
 		p, err := plan.Build(m, r.state, o)
 		if err == nil {
@@ -160,13 +168,13 @@ func (r *Remote) validPlan(ctx context.Context, m *manifest.Manifest, o plan.Opt
 
 func (r *Remote) saltPasswords(m *manifest.Manifest, p *plan.Plan) error {
 	for _, s := range p.Steps {
-		if id, ok := s.Object.(fsm.ScramID); ok {
-			credential, err := r.Credential(m.Users[manifest.UserName(id.User)], id)
+		if item, ok := s.Items[0].(*controllerv1.ScramUpsertion); ok {
+			credential, err := r.Salt(m.Users[manifest.UserName(item.GetName())], item)
 			if err != nil {
 				return exit.Usage("supply the password, or remove its key from the file",
-					"%s: user %s: %w; nothing was changed", s.At, id.User, err)
+					"%s: user %s: %w; nothing was changed", s.At, item.GetName(), err)
 			}
-			s.Items = append(s.Items, credential)
+			s.Items[0] = credential
 		}
 	}
 	return nil

@@ -1,9 +1,11 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -20,6 +22,7 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 const (
@@ -36,16 +39,15 @@ type rejection struct {
 	err  *controllerv1.Error
 }
 
+func placeOf(s *plan.Step) string { return strings.TrimPrefix(string(s.At)+": ", ": ") }
+
 // failure returns the error for the first rejection. outcome says what has happened to the cluster.
 func failure(rejected []rejection, outcome string) error {
-	first, place := rejected[0], ""
-	if first.step.At != "" {
-		place = string(first.step.At) + ": "
-	}
+	first := rejected[0]
 	if more := len(rejected) - 1; more > 0 {
 		outcome = fmt.Sprintf("%d more steps are refused; %s", more, outcome)
 	}
-	return exit.Failed(advice.ForCode(first.err.GetCode()), "%s%s: %s; %s", place, first.step.Name, first.err.GetMessage(), outcome)
+	return exit.Failed(advice.ForCode(first.err.GetCode()), "%s%s: %s; %s", placeOf(first.step), first.step.Name, first.err.GetMessage(), outcome)
 }
 
 // Run sends the steps in order, and stops at the first failure.
@@ -79,20 +81,22 @@ func (r *Remote) Run(ctx context.Context, p *plan.Plan) error {
 
 func throttled(f rejection) bool { return int16(f.err.GetCode()) == kerr.ThrottlingQuotaExceeded.Code }
 
-// validate sends the steps as dry runs. An undelete has had one, and its topic does not exist yet.
+// validate sends the steps as dry runs.
 func (r *Remote) validate(ctx context.Context, p *plan.Plan) (all []rejection, _ error) {
 	var steps []*plan.Step
 	for _, s := range p.Steps {
-		if s.Action != plan.Undelete && !s.AfterUndelete {
-			steps = append(steps, withoutMinISR(s))
-		}
+		steps = append(steps, withoutMinISR(s))
 	}
 	done := 0
 	for _, batch := range batches(steps) {
 		r.Progress("checking", done, len(steps))
 		rejected, err := r.send(ctx, batch, true)
 		if err != nil {
-			return nil, advice.QuorumError("check the plan", err)
+			fix := advice.ForCode(client.CodeOf(err))
+			if batch[0].SameRequest {
+				fix = cmp.Or(fix, "apply the configs of the topics first, and the weaker default in a second run")
+			}
+			return nil, exit.Failed(fix, "%s%w; nothing was changed", placeOf(batch[0]), err)
 		}
 		all, done = append(all, slices.DeleteFunc(rejected, throttled)...), done+len(batch)
 	}
@@ -124,8 +128,8 @@ func withoutMinISR(s *plan.Step) *plan.Step {
 func batches(steps []*plan.Step) (all [][]*plan.Step) {
 	cost := 0
 	for i, s := range steps {
-		continues := i > 0 && s.Action == steps[i-1].Action && s.Together == steps[i-1].Together
-		if cost += costOf(s); !continues || cost > batchCost && !s.Together {
+		continues := i > 0 && s.Action == steps[i-1].Action && s.SameRequest == steps[i-1].SameRequest
+		if cost += costOf(s); !continues || cost > batchCost && !s.SameRequest {
 			all, cost = append(all, nil), costOf(s)
 		}
 		all[len(all)-1] = append(all[len(all)-1], s)
@@ -159,7 +163,7 @@ func (r *Remote) send(ctx context.Context, batch []*plan.Step, dryRun bool) (rej
 	var results map[string]*controllerv1.Error
 	switch right := brokerRight(batch[0].Action); {
 	case batch[0].Action == plan.Undelete:
-		return nil, r.finishUndelete(ctx, batch[0])
+		return nil, r.sendUndelete(ctx, batch[0], dryRun)
 	case r.Cluster.HasQuorum():
 		ctx, cancel := r.timed(ctx)
 		defer cancel()
@@ -189,10 +193,12 @@ func (r *Remote) send(ctx context.Context, batch []*plan.Step, dryRun bool) (rej
 	return rejected, nil
 }
 
-func (r *Remote) finishUndelete(ctx context.Context, s *plan.Step) error {
-	resp, err := r.undelete(ctx, s.Items[0].(*controllerv1.UndeleteTopicRequest))
+func (r *Remote) sendUndelete(ctx context.Context, s *plan.Step, dryRun bool) error {
+	req := s.Items[0].(*controllerv1.UndeleteTopicRequest)
+	req.ValidateOnly = dryRun
+	resp, err := r.undelete(ctx, req)
 	if empty := resp.GetEmptyPartitions(); len(empty) > 0 {
-		return fmt.Errorf("%s is undeleted, but its partitions %v lost their records after the plan was made", s.Name, empty)
+		return fmt.Errorf("the partitions %v of %s have lost their records since the plan was made", empty, s.Name)
 	} else if err != nil {
 		return advice.QuorumError("undelete "+s.Name, err)
 	}
