@@ -140,7 +140,7 @@ linters:
     rules:
       # The clock, randomness and I/O are forbidden only in the pure packages, and only outside their tests.
       - linters: [forbidigo]
-        path-except: ^(fsm/[^/]+|fsm/(topicconfig|authorizer)/[^/]+|quorum/(controller|membership|planner|recovery)/[^/]+|brokerd/(group/state(/(assignor|consumer))?|txn/state|shard/machine|pattern|series)/[^/]+|cmd/app/(text/human|inspect/(past|(groups/)?lag))/[^/]+|brokerd/replica/(role|isr|watermark))\.go$
+        path-except: ^(fsm/[^/]+|fsm/(topicconfig|authorizer)/[^/]+|quorum/(controller|membership|planner|recovery)/[^/]+|brokerd/(group/state(/(assignor|consumer))?|txn/state|shard/machine|pattern|series)/[^/]+|cmd/app/(text/human|manifest/plan|inspect/(past|(groups/)?lag))/[^/]+|brokerd/replica/(role|isr|watermark))\.go$
         text: pure package
       - linters: [forbidigo]
         path: _test\.go$

@@ -124,12 +124,15 @@ func TestARiskyPlanChangesNothingWithoutAConfirmation(t *testing.T) {
 			{", deny: [write]", "", "removing a deny"},
 			{"- {principal: 'User:a', group: billing, allow: [read]}", "", "the resource has no ACL left"},
 		} {
-			file := "scope: {kinds: [acls]}\ngroups: [{name: harmless, configs: {consumer.session.timeout.ms: 50000}}]" + strings.Replace(shop, c[0], c[1], 1)
+			file := "scope: {kinds: [acls]}\ngroups: [{name: harmless, configs: {consumer.session.timeout.ms: 50000}}]" +
+				strings.Replace(shop, c[0], c[1], 1)
 			m.refuses(file, "--prune", exit.CodeFailed, c[2], "there is no terminal to confirm 1 change,", "--yes")
 		}
-		m.refuses("scope: {kinds: [acls], prefix: bill}\nacls: []\ntopics: [{name: orders, state: absent}]", "--prune", exit.CodeFailed,
+		m.refuses("scope: {kinds: [acls], prefix: bill}\nacls: []\ntopics: [{name: orders, state: absent}]",
+			"--prune", exit.CodeFailed,
 			"stdin:3: topic orders lies outside the scope of its file", "2 changes, such as: delete topic orders")
-		m.refuses("topics: [{name: orders, state: absent}]", "--dry-run --yes", exit.CodeOK, "delete topic orders", "nothing was changed")
+		m.refuses("topics: [{name: orders, state: absent}]", "--dry-run --yes",
+			exit.CodeOK, "delete topic orders", "nothing was changed")
 		m.apply("topics: [{name: orders, state: absent}]", "--yes", exit.CodeOK, "applied 1 step")
 		if _, exists := m.Image().TopicByName("orders"); exists {
 			t.Error("the topic still exists")
@@ -163,7 +166,8 @@ func TestAnImpossibleStepPreventsAllOthers(t *testing.T) {
 			m.refuses(harmless+file, "--yes", exit.CodeFailed, text)
 		}
 		m.refuses(harmless, "--prune --yes", exit.CodeUsage, "stdin:1: --prune needs a scope in each file")
-		m.refuses("scope: {kinds: [acls]}\nacls: []\n---\n"+harmless, "--prune --yes", exit.CodeUsage, "stdin:4: --prune needs a scope")
+		m.refuses("scope: {kinds: [acls]}\nacls: []\n---\n"+harmless, "--prune --yes",
+			exit.CodeUsage, "stdin:4: --prune needs a scope")
 		m.refuses("", "--prune --yes", exit.CodeUsage, "stdin:1: the input is empty")
 	})
 }
@@ -178,7 +182,8 @@ acls:
 - {principal: 'User:a.app', topic: b.orders, allow: [read]}
 - {principal: 'User:b', topic: a, pattern: prefixed, allow: [read]}
 - {principal: 'User:b', topic: '*', deny: [delete]}
-quotas: [{user: <default>, limits: {request_percentage: 5}}, {user: a.app, client_id: b, limits: {request_percentage: 5}}]`, "", exit.CodeOK)
+quotas: [{user: <default>, limits: {request_percentage: 5}}, {user: a.app, client_id: b, limits: {request_percentage: 5}}]`,
+			"", exit.CodeOK)
 		m.byHand("user set a.app")
 		others := m.admin.output(t, "export")
 		m.apply(`
@@ -198,11 +203,14 @@ quotas: [{user: a.app, limits: {request_percentage: 5}}]`, "", exit.CodeOK)
 func TestAListedObjectGetsExactlyItsConfigs(t *testing.T) {
 	bothWays(t, func(t *testing.T, m *managed) {
 		m.byHand("topic create a --config segment.ms=5000 --config preallocate=true --config leader.replication.throttled.replicas=*",
-			"config set cluster min.insync.replicas=2 log.roll.ms=5000", "config set broker 1 max.connections=50 leader.replication.throttled.rate=5")
-		m.apply("scope: {kinds: [cluster, brokers]}\ncluster: []\nbrokers: []\ntopics: [{name: a, configs: {segment.ms: 6000}}]", "--prune",
+			"config set cluster min.insync.replicas=2 log.roll.ms=5000",
+			"config set broker 1 max.connections=50 leader.replication.throttled.rate=5")
+		m.apply("scope: {kinds: [cluster, brokers]}\ncluster: []\nbrokers: []\ntopics: [{name: a, configs: {segment.ms: 6000}}]",
+			"--prune",
 			exit.CodeOK, "preallocate: true -> not set segment.ms: 5000 -> 6000", "applied 3 steps")
 		img := m.Image()
-		got := fmt.Sprint(img.Configs(fsm.TopicResource("a")), img.Configs(fsm.BrokerResource("")), img.Configs(fsm.BrokerResource("1")))
+		got := fmt.Sprint(img.Configs(fsm.TopicResource("a")),
+			img.Configs(fsm.BrokerResource("")), img.Configs(fsm.BrokerResource("1")))
 		if want := "[{leader.replication.throttled.replicas *} {segment.ms 6000}] [{min.insync.replicas 2}] [{leader.replication.throttled.rate 5}]"; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -238,8 +246,9 @@ func TestCheckNamesWhoCausedTheDrift(t *testing.T) {
 		m.refuses(file, "--check --prune", exit.CodeOK, "the cluster matches the file")
 		var want []string
 		for line, change := range map[string]string{
-			"config set topic orders retention.ms=7": "retention.ms: 7 -> -1", "config unset topic orders flush.messages": "flush.messages: not set -> 1",
-			"topic alter orders --partitions 3": "cannot shrink to 2", "topic delete events --yes": "create topic events",
+			"config set topic orders retention.ms=7":   "retention.ms: 7 -> -1",
+			"config unset topic orders flush.messages": "flush.messages: not set -> 1",
+			"topic alter orders --partitions 3":        "cannot shrink to 2", "topic delete events --yes": "create topic events",
 			"acl remove --allow-principal User:a --operation read --group billing": "to read group literal billing",
 		} {
 			time.Sleep(time.Minute)
@@ -249,11 +258,13 @@ func TestCheckNamesWhoCausedTheDrift(t *testing.T) {
 		}
 		m.byHand("user delete alice", "quota set user a request_percentage=5")
 		m.refuses(file, "--check --prune", exit.CodeUnhealthy, "differs from the file in 6 places")
-		out := m.apply(file, "--check", exit.CodeUnhealthy, "1 unlisted object that --prune would remove", "names no password last changed by")
+		out := m.apply(file, "--check", exit.CodeUnhealthy, "1 unlisted object that --prune would remove",
+			"names no password last changed by")
 		for _, pair := range want {
 			change, offset, _ := strings.Cut(pair, "|")
 			_, rest, _ := strings.Cut(out, change+" last changed by ")
-			if author, _, _ := strings.Cut(rest, ")"); !strings.Contains(author, " at 2000-01-01T00:0") || !strings.HasSuffix(author, "offset "+offset) {
+			author, _, _ := strings.Cut(rest, ")")
+			if !strings.Contains(author, " at 2000-01-01T00:0") || !strings.HasSuffix(author, "offset "+offset) {
 				t.Errorf("want the offset %s after %q:\n%s", offset, change, out)
 			}
 		}
@@ -268,7 +279,8 @@ func TestAPasswordIsSetOnceAndThenOnlyOnRequest(t *testing.T) {
 			c, _ := m.Image().ScramCredential(fsm.ScramID{User: "alice", Mechanism: fsm.ScramSHA512})
 			return c
 		}
-		out := m.apply(file, "", exit.CodeOK, "skip user bob it does not exist, and the file names no password", "applied 2 steps")
+		out := m.apply(file, "", exit.CodeOK,
+			"skip user bob it does not exist, and the file names no password", "applied 2 steps")
 		first := stored()
 		m.apply(file, "", exit.CodeOK, "applied 0 steps")
 		if first.User == "" || stored() != first || m.Image().NumScramCredentials() != 2 || strings.Contains(out, "hunter2") {
@@ -294,7 +306,8 @@ func TestALargeFileIsSentInBatchesWithinTheQuota(t *testing.T) {
 			file += fmt.Sprintf("- {principal: 'User:u%d', topic: t, allow: [read]}\n", i)
 		}
 		m.apply(file, "--timeout 1m", exit.CodeOK, "applied 1,520 steps", "applying: ")
-		batches := strings.Count(m.admin.output(t, "history --newest 3 -o json"), `"reason": "1000 access control entries were added"`)
+		batches := strings.Count(m.admin.output(t, "history --newest 3 -o json"),
+			`"reason": "1000 access control entries were added"`)
 		if img := m.Image(); img.NumTopics() != 20 || img.NumACLs() != 1500 || batches == 0 {
 			t.Errorf("got %d topics and %d ACLs, and no batch of 1,000", img.NumTopics(), img.NumACLs())
 		}

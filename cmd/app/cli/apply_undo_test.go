@@ -35,19 +35,26 @@ func randomChange(r *rand.Rand, topics []string) string {
 	name := of("a", "007", "no", "team-a.x", "ü", "a:b")
 	switch r.IntN(7) {
 	case 0, 1:
-		return config("topic "+of(topics...), "retention.ms=9000000", "retention.ms=-1", "cleanup.policy=compact,delete", "cleanup.policy=",
-			"min.cleanable.dirty.ratio=1e-1", "flush.ms=9223372036854775806", "min.insync.replicas=1", "unclean.leader.election.enable=TRUE")
+		return config("topic "+of(topics...), "retention.ms=9000000",
+			"retention.ms=-1", "cleanup.policy=compact,delete", "cleanup.policy=",
+			"min.cleanable.dirty.ratio=1e-1", "flush.ms=9223372036854775806",
+			"min.insync.replicas=1", "unclean.leader.election.enable=TRUE")
 	case 2:
-		return config("cluster", "log.retention.ms=7000000", "log.retention.ms=-1", "min.insync.replicas=2", "balance.mode=off")
+		return config("cluster", "log.retention.ms=7000000",
+			"log.retention.ms=-1", "min.insync.replicas=2", "balance.mode=off")
 	case 3:
-		return config(of("broker 1", "broker 3"), "max.connections=500", "log.retention.bytes=9000000", "listener.name.plaintext.max.connections=400")
+		return config(of("broker 1", "broker 3"), "max.connections=500",
+			"log.retention.bytes=9000000", "listener.name.plaintext.max.connections=400")
 	case 4:
 		return config("group "+name, "consumer.session.timeout.ms=50000", "consumer.heartbeat.interval.ms=6000")
 	case 5:
-		return "quota set " + of("user "+name, "client-id "+name, "user "+name+" client-id x") + " " + of("request_percentage=0.1", "producer_byte_rate=7", "producer_byte_rate=1e15")
+		return "quota set " + of("user "+name, "client-id "+name, "user "+name+" client-id x") +
+			" " + of("request_percentage=0.1", "producer_byte_rate=7", "producer_byte_rate=1e15")
 	}
-	return fmt.Sprintf("acl add --%s-principal User:%s --operation %s %s %s --resource-pattern-type %s", of("allow", "deny"), of(name, "*"),
-		of("read", "all", "describe-configs"), of("--topic", "--group", "--transactional-id"), name, of("literal", "prefixed"))
+	return fmt.Sprintf("acl add --%s-principal User:%s --operation %s %s %s --resource-pattern-type %s",
+		of("allow", "deny"), of(name, "*"),
+		of("read", "all", "describe-configs"), of("--topic", "--group",
+			"--transactional-id"), name, of("literal", "prefixed"))
 }
 
 // fillRandomly creates topics and users, and makes changes. It returns the topics.
@@ -56,7 +63,9 @@ func (m *managed) fillRandomly(r *rand.Rand) (topics []string) {
 		m.byHand(fmt.Sprintf("topic create %s --partitions %d --replication-factor %d", name, 1+r.IntN(3), 1+r.IntN(3)))
 		topics = append(topics, name)
 	}
-	m.byHand("acl add --allow-principal User:* --operation read --topic old", "user set alice", "user set bob --mechanism "+[]string{"SCRAM-SHA-256", "SCRAM-SHA-512"}[r.IntN(2)], "config set cluster min.insync.replicas=1")
+	m.byHand("acl add --allow-principal User:* --operation read --topic old", "user set alice",
+		"user set bob --mechanism "+[]string{"SCRAM-SHA-256", "SCRAM-SHA-512"}[r.IntN(2)],
+		"config set cluster min.insync.replicas=1")
 	for range 25 {
 		m.byHand(randomChange(r, topics))
 	}
@@ -65,11 +74,13 @@ func (m *managed) fillRandomly(r *rand.Rand) (topics []string) {
 
 // changeRandomly makes changes that can be undone.
 func (m *managed) changeRandomly(r *rand.Rand, topics []string) {
-	m.byHand("acl remove --principal User:* --operation read", "acl add --allow-principal User:new --operation read --topic new")
+	m.byHand("acl remove --principal User:* --operation read",
+		"acl add --allow-principal User:new --operation read --topic new")
 	for range 15 {
 		m.byHand(randomChange(r, topics))
 	}
-	m.apply(fmt.Sprintf("topics: [{name: %s, replication_factor: %d}]", topics[r.IntN(len(topics))], 1+r.IntN(3)), "--yes", exit.CodeOK)
+	m.apply(fmt.Sprintf("topics: [{name: %s, replication_factor: %d}]", topics[r.IntN(len(topics))], 1+r.IntN(3)),
+		"--yes", exit.CodeOK)
 	time.Sleep(10 * time.Second) // the move ends
 	m.byHand("topic delete --yes " + strings.Join(topics[:1+r.IntN(2)], " "))
 }
@@ -103,7 +114,8 @@ func TestRandomClustersSurviveExportApplyAndUndo(t *testing.T) {
 				second.apply(second.withPasswords(file), "--yes", exit.CodeOK)
 				second.expectExport(file)
 				offset := second.Image().NextOffset()
-				if second.apply(second.withPasswords(file), "--prune", exit.CodeOK, "nothing to do"); second.Image().NextOffset() != offset {
+				if second.apply(second.withPasswords(file), "--prune", exit.CodeOK,
+					"nothing to do"); second.Image().NextOffset() != offset {
 					t.Error("the second run has changed the metadata")
 				}
 
@@ -114,7 +126,8 @@ func TestRandomClustersSurviveExportApplyAndUndo(t *testing.T) {
 				undo := first.tool.output(t, "export --as-of "+moment)
 				first.apply(undo, "--prune --yes", exit.CodeOK, "undelete topic "+topics[0])
 				first.expectExport(file)
-				if again := first.tool.output(t, "export --as-of "+regexp.MustCompile(`as_of: (\d+)`).FindStringSubmatch(undo)[1]); again != undo {
+				again := first.tool.output(t, "export --as-of "+regexp.MustCompile(`as_of: (\d+)`).FindStringSubmatch(undo)[1])
+				if again != undo {
 					t.Errorf("the offset gives another file:\n%s\n%s", undo, again)
 				}
 			})
@@ -133,12 +146,14 @@ func TestAnUndoNamesWhatItCannotBringBack(t *testing.T) {
 		m.CreateTopic("holed", 3, 1, nil)
 		fillTopic(t, m.Cluster, "whole", 5)
 		lost := m.Leader("lost", 0)
-		m.byHand("user set alice", "quota set user a request_percentage=5", fmt.Sprint("config set broker ", lost.ID, " max.connections=50"))
+		m.byHand("user set alice", "quota set user a request_percentage=5",
+			fmt.Sprint("config set broker ", lost.ID, " max.connections=50"))
 		undo := m.admin.output(t, fmt.Sprint("export --as-of ", m.Image().AppliedOffset()))
 		if now := m.admin.output(t, "export"); strings.Contains(now, "    id: ") || strings.Count(undo, "    id: ") != 5 {
 			t.Fatalf("only the export of the past may have ids:\n%s\n%s", now, undo)
 		}
-		m.byHand("topic alter grown --partitions 2", "topic delete taken lost holed whole --yes", "topic create taken --replication-factor 3", "user delete alice",
+		m.byHand("topic alter grown --partitions 2", "topic delete taken lost holed whole --yes",
+			"topic create taken --replication-factor 3", "user delete alice",
 			"quota set user a request_percentage=6", fmt.Sprint("config unset broker ", lost.ID, " max.connections"))
 		taken, _ := m.Image().TopicByName("taken")
 		m.Crash(lost)
@@ -155,7 +170,8 @@ func TestAnUndoNamesWhatItCannotBringBack(t *testing.T) {
 		for topic := range m.Image().Topics() {
 			names = append(names, topic.Name())
 		}
-		if now, _ := m.Image().TopicByName("taken"); now.ID() != taken.ID() || !slices.Equal(slices.Sorted(slices.Values(names)), []string{"grown", "taken", "whole"}) {
+		now, _ := m.Image().TopicByName("taken")
+		if now.ID() != taken.ID() || !slices.Equal(slices.Sorted(slices.Values(names)), []string{"grown", "taken", "whole"}) {
 			t.Errorf("got the topics %q", names)
 		}
 		m.AwaitElected()
@@ -230,13 +246,17 @@ func (m *managed) prepareEveryAction() (file, result string) {
 	m.byHand("topic create back --replication-factor 2", "topic create new", "user set alice")
 	result = m.admin.output(m.t, "export")
 	file = m.admin.output(m.t, fmt.Sprint("export --as-of ", m.Image().AppliedOffset()))
-	m.byHand("config set topic back segment.ms=5000", "topic delete back new events --yes", "topic create events --replication-factor 1",
-		"topic create gone", "user delete alice", "quota unset user a request_percentage", "config set cluster log.retention.ms=9000000",
+	m.byHand("config set topic back segment.ms=5000",
+		"topic delete back new events --yes", "topic create events --replication-factor 1",
+		"topic create gone", "user delete alice", "quota unset user a request_percentage",
+		"config set cluster log.retention.ms=9000000",
 		"config set topic orders retention.ms=8000000", "acl remove --principal User:a",
-		"acl add --allow-principal User:b --operation read --topic b", "acl add --deny-principal User:b --operation write --topic b")
+		"acl add --allow-principal User:b --operation read --topic b",
+		"acl add --deny-principal User:b --operation write --topic b")
 	file = regexp.MustCompile(`(name: (?:new|events)\n)    id: .*\n`).ReplaceAllString(file, "$1")
 	grow := strings.NewReplacer("partitions: 2", "partitions: 3")
-	return m.withPasswords(grow.Replace(file)) + "---\nscope: {kinds: [topics]}\ntopics: [{name: gone, state: absent}]", grow.Replace(result)
+	return m.withPasswords(grow.Replace(file)) + "---\nscope: {kinds: [topics]}\ntopics: [{name: gone, state: absent}]",
+		grow.Replace(result)
 }
 
 func TestTheNextRunFinishesWhatAKilledCommandLeft(t *testing.T) {

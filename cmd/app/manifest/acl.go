@@ -35,8 +35,8 @@ var aclKeys = slices.Concat([]string{"principal"}, resourceKeys, []string{"patte
 // CompareACLs orders ACLs by principal, and then by resource.
 func CompareACLs(a, b fsm.ACL) int {
 	return cmp.Or(cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.ResourceType, b.ResourceType),
-		cmp.Compare(a.ResourceName, b.ResourceName), cmp.Compare(a.PatternType, b.PatternType), cmp.Compare(a.Host, b.Host),
-		cmp.Compare(b.Permission, a.Permission), cmp.Compare(a.Operation, b.Operation))
+		cmp.Compare(a.ResourceName, b.ResourceName), cmp.Compare(a.PatternType, b.PatternType),
+		cmp.Compare(a.Host, b.Host), cmp.Compare(b.Permission, a.Permission), cmp.Compare(a.Operation, b.Operation))
 }
 
 // whyInvalid returns why Skiff would refuse an ACL, or "".

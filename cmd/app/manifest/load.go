@@ -39,7 +39,8 @@ func Load(paths []string, stdin io.Reader) (*Manifest, error) {
 			err = p.open(files[i], stdin)
 		}
 		if err != nil {
-			return nil, exit.Usage("correct the input; nothing was changed (docs/operate/metadata-as-code.md has the format)", "%w", err)
+			return nil, exit.Usage("correct the input; nothing was changed (docs/operate/metadata-as-code.md has the format)",
+				"%w", err)
 		}
 	}
 	return p.m, nil

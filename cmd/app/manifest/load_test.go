@@ -89,8 +89,12 @@ topics:
 		t.Fatal(err)
 	}
 	want := map[fsm.ConfigResource]map[string]string{
-		fsm.TopicResource("007"): {"retention.ms": "86400000", "retention.bytes": "9223372036854775807", "preallocate": "true"},
-		fsm.TopicResource("no"):  {"retention.ms": "-1", "retention.bytes": "9223372036854775807", "preallocate": "true", "cleanup.policy": ""},
+		fsm.TopicResource("007"): {
+			"retention.ms": "86400000", "retention.bytes": "9223372036854775807", "preallocate": "true",
+		},
+		fsm.TopicResource("no"): {
+			"retention.ms": "-1", "retention.bytes": "9223372036854775807", "preallocate": "true", "cleanup.policy": "",
+		},
 	}
 	if !reflect.DeepEqual(m.Configs, want) {
 		t.Errorf("got %v", m.Configs)

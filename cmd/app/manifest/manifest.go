@@ -23,7 +23,7 @@ type Manifest struct {
 	Unscoped Position
 	// AsOf is the metadata offset of an export of the past, and nil otherwise.
 	AsOf *int64
-	// Undo is set if any file is from such an export, and OnlyUndo if all are. The past may be impossible to bring back.
+	// Undo is set if any file is from such an export, and OnlyUndo if all are.
 	Undo, OnlyUndo bool
 
 	Topics map[string]Topic

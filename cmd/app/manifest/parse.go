@@ -41,7 +41,8 @@ func (p *parser) document(n *yaml.Node) {
 		p.m.Unscoped = p.at(n)
 	}
 	readers := map[Kind]func(*yaml.Node){
-		Cluster: p.cluster, Brokers: p.broker, Topics: p.topic, Groups: p.group, Users: p.user, ACLs: p.acl, Quotas: p.quota,
+		Cluster: p.cluster, Brokers: p.broker, Topics: p.topic, Groups: p.group, Users: p.user,
+		ACLs: p.acl, Quotas: p.quota,
 	}
 	sections := 0
 	for _, k := range AllKinds {

@@ -19,9 +19,10 @@ func Schema() ([]byte, error) {
 	server := configsSchema(topicconfig.ServerKeys())
 	server["patternProperties"] = schema{`^listener\.name\.`: schema{}}
 	acl := schema{
-		"principal": text("For example User:alice, or User:* for all users."), "host": text("An IP address, a range, or *."),
-		"pattern": schema{"enum": []string{"literal", "prefixed"}},
-		"allow":   list(schema{"enum": operations}), "deny": list(schema{"enum": operations}),
+		"principal": text("For example User:alice, or User:* for all users."),
+		"host":      text("An IP address, a range, or *."),
+		"pattern":   schema{"enum": []string{"literal", "prefixed"}},
+		"allow":     list(schema{"enum": operations}), "deny": list(schema{"enum": operations}),
 	}
 	for _, key := range resourceKeys {
 		acl[key] = text("The name of the resource. The cluster has the name kafka-cluster.")
@@ -36,18 +37,21 @@ func Schema() ([]byte, error) {
 	quota["limits"] = object(limits)
 	file := object(schema{
 		"scope": object(schema{
-			"kinds": list(schema{"enum": AllKinds}), "prefix": text("--prune removes only objects whose names begin with this."),
+			"kinds":  list(schema{"enum": AllKinds}),
+			"prefix": text("--prune removes only objects whose names begin with this."),
 		}, "kinds"),
 		"as_of":   number(0, "The metadata offset of an export of the past. Applying such a file is an undo."),
 		"cluster": schema{"anyOf": []schema{object(schema{"configs": server}), {"type": "array", "maxItems": 0}}},
 		"brokers": list(object(schema{"id": number(0, "The node id."), "configs": server}, "id")),
 		"topics": list(object(schema{
 			"name": text("The topic's name."), "id": text("A deleted topic with this id is undeleted."),
-			"state":      schema{"enum": []string{"present", "absent"}, "description": "absent deletes the topic."},
-			"partitions": number(1, "It can only grow."), "replication_factor": number(1, "A change starts a paced move."),
-			"configs": configsSchema(topicconfig.Keys()),
+			"state":              schema{"enum": []string{"present", "absent"}, "description": "absent deletes the topic."},
+			"partitions":         number(1, "It can only grow."),
+			"replication_factor": number(1, "A change starts a paced move."),
+			"configs":            configsSchema(topicconfig.Keys()),
 		}, "name")),
-		"groups": list(object(schema{"name": text("The group id."), "configs": configsSchema(topicconfig.GroupKeys())}, "name")),
+		"groups": list(object(schema{"name": text("The group id."), "configs": configsSchema(topicconfig.GroupKeys())},
+			"name")),
 		"users": list(object(schema{
 			"name": text("The SCRAM user, without User:."), "mechanism": schema{"enum": mechanisms},
 			"password_file": text("The file with the password, relative to this file."),
@@ -55,12 +59,16 @@ func Schema() ([]byte, error) {
 		}, "name")),
 		"acls": list(object(acl, "principal")), "quotas": list(object(quota)),
 	})
-	file["$schema"], file["title"] = "http://json-schema.org/draft-07/schema#", "The file of skiff export and skiff apply"
+	file["$schema"] = "http://json-schema.org/draft-07/schema#"
+	file["title"] = "The file of skiff export and skiff apply"
 	return json.MarshalIndent(file, "", "  ")
 }
 
 func object(properties schema, required ...string) schema {
-	return schema{"type": "object", "properties": properties, "additionalProperties": false, "required": append([]string{}, required...)}
+	return schema{
+		"type": "object", "properties": properties, "additionalProperties": false,
+		"required": append([]string{}, required...),
+	}
 }
 
 func configsSchema(keys []topicconfig.Key) schema {

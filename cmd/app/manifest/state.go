@@ -50,8 +50,10 @@ type Broker struct {
 // NewState returns the state of an empty cluster.
 func NewState() *State {
 	return &State{
-		Topics: map[string]LiveTopic{}, Brokers: map[int32]Broker{}, Configs: map[fsm.ConfigResource]map[string]string{},
-		ACLs: map[fsm.ACL]bool{}, Quotas: map[fsm.QuotaEntity]map[string]float64{}, Users: map[UserName]map[fsm.ScramMechanism]int32{},
+		Topics: map[string]LiveTopic{}, Brokers: map[int32]Broker{},
+		Configs: map[fsm.ConfigResource]map[string]string{},
+		ACLs:    map[fsm.ACL]bool{}, Quotas: map[fsm.QuotaEntity]map[string]float64{},
+		Users: map[UserName]map[fsm.ScramMechanism]int32{},
 	}
 }
 
@@ -73,7 +75,8 @@ func (t LiveTopic) Factors() (least, most int32) {
 	return least, most
 }
 
-// Export returns the manifest of the objects in a scope. With asOf, the metadata offset of a past state, topics have ids.
+// Export returns the manifest of the objects in a scope.
+// With asOf, the metadata offset of a past state, topics have ids.
 func (s *State) Export(scope Scope, asOf *int64) *Manifest {
 	m := newManifest()
 	m.Kinds, m.Scopes, m.AsOf = scope.Kinds, []Scope{scope}, asOf

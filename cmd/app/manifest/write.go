@@ -64,7 +64,7 @@ func (m *Manifest) section(k Kind) (nodes []*yaml.Node) {
 				add(nodes[len(nodes)-1], "mechanism", only.String())
 			}
 		}
-	default:
+	case Cluster, Brokers, Topics, Groups:
 		for _, r := range slices.SortedFunc(maps.Keys(m.Configs), CompareResources) {
 			if KindOf(r) == k {
 				nodes = append(nodes, m.resourceNode(r))

@@ -144,12 +144,16 @@ func TestExportOmitsWhatSkiffManagesAndNamesWhatItLacks(t *testing.T) {
 func TestOddNamesSurviveAndCannotControlATerminal(t *testing.T) {
 	s := NewState()
 	for _, name := range []string{
-		"no", "null", "~", "1e3", "0x10", "1:30", "<<", "*", "a: b", "a #b", " a", "a ", "a,b", "a:", "- a", "'", `"`, `\u0041`, "a\nb", "\x1b[2J",
+		"no", "null", "~", "1e3", "0x10", "1:30", "<<", "*", "a: b", "a #b",
+		" a", "a ", "a,b", "a:", "- a", "'", `"`, `\u0041`, "a\nb", "\x1b[2J",
 		"\u202eabc", "\u2028", "\u0085", "ü", "2026-01-01", firstLine, lastLine, strings.Repeat("long ", 100),
 	} {
 		s.Configs[fsm.GroupResource(name)] = map[string]string{"consumer.session.timeout.ms": "50000"}
-		s.ACLs[fsm.ACL{ResourceType: 3, ResourceName: name, PatternType: Literal, Principal: "User:" + name, Host: "*", Operation: 3, Permission: Allow}] = true
-		s.Quotas[fsm.QuotaEntity{ClientID: fsm.QuotaPart{Given: true, Name: name}}] = map[string]float64{"request_percentage": 1e-7}
+		s.ACLs[fsm.ACL{ResourceType: 3, ResourceName: name, PatternType: Literal, Principal: "User:" +
+			name, Host: "*", Operation: 3, Permission: Allow}] = true
+		s.Quotas[fsm.QuotaEntity{
+			ClientID: fsm.QuotaPart{Given: true, Name: name},
+		}] = map[string]float64{"request_percentage": 1e-7}
 		file := export(t, s)
 		m, err := load(file)
 		if err != nil || !reflect.DeepEqual([]any{m.Configs, m.ACLs, m.Quotas}, []any{s.Configs, s.ACLs, s.Quotas}) ||

@@ -26,12 +26,16 @@ func itemError(code int16, message *string) *controllerv1.Error {
 	if message != nil {
 		text = *message
 	}
-	return &controllerv1.Error{Code: controllerv1.ErrorCode(code), Message: advice.KafkaMessage(kerr.ErrorForCode(code), text)}
+	return &controllerv1.Error{
+		Code: controllerv1.ErrorCode(code), Message: advice.KafkaMessage(kerr.ErrorForCode(code), text),
+	}
 }
 
 // AlterConfigs sends Kafka's IncrementalAlterConfigs, which can validate. The resources stay in one request, so that
 // they change together. franz-go would send those of brokers separately.
-func (b Client) AlterConfigs(ctx context.Context, in *controllerv1.AlterConfigsRequest) (*controllerv1.AlterConfigsResponse, error) {
+func (b Client) AlterConfigs(
+	ctx context.Context, in *controllerv1.AlterConfigsRequest,
+) (*controllerv1.AlterConfigsResponse, error) {
 	req := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: in.GetValidateOnly()}
 	for _, r := range in.GetResources() {
 		resource := kmsg.IncrementalAlterConfigsRequestResource{
@@ -66,7 +70,9 @@ func (b Client) AlterConfigs(ctx context.Context, in *controllerv1.AlterConfigsR
 }
 
 // AlterClientQuotas sends Kafka's AlterClientQuotas, which can validate.
-func (b Client) AlterClientQuotas(ctx context.Context, in *controllerv1.AlterClientQuotasRequest) (*controllerv1.AlterClientQuotasResponse, error) {
+func (b Client) AlterClientQuotas(
+	ctx context.Context, in *controllerv1.AlterClientQuotasRequest,
+) (*controllerv1.AlterClientQuotasResponse, error) {
 	req := &kmsg.AlterClientQuotasRequest{ValidateOnly: in.GetValidateOnly()}
 	for _, e := range in.GetEntries() {
 		var entry kmsg.AlterClientQuotasRequestEntry

@@ -12,7 +12,9 @@ import (
 )
 
 // CreateAcls sends Kafka's CreateAcls.
-func (b Client) CreateAcls(ctx context.Context, in *controllerv1.CreateAclsRequest) (*controllerv1.CreateAclsResponse, error) {
+func (b Client) CreateAcls(
+	ctx context.Context, in *controllerv1.CreateAclsRequest,
+) (*controllerv1.CreateAclsResponse, error) {
 	req := kmsg.NewPtrCreateACLsRequest()
 	for _, e := range in.GetEntries() {
 		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
@@ -37,7 +39,9 @@ func (b Client) CreateAcls(ctx context.Context, in *controllerv1.CreateAclsReque
 }
 
 // DeleteAcls sends Kafka's DeleteAcls.
-func (b Client) DeleteAcls(ctx context.Context, in *controllerv1.DeleteAclsRequest) (*controllerv1.DeleteAclsResponse, error) {
+func (b Client) DeleteAcls(
+	ctx context.Context, in *controllerv1.DeleteAclsRequest,
+) (*controllerv1.DeleteAclsResponse, error) {
 	req := kmsg.NewPtrDeleteACLsRequest()
 	for _, f := range in.GetFilters() {
 		req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
@@ -70,7 +74,9 @@ func (b Client) DeleteAcls(ctx context.Context, in *controllerv1.DeleteAclsReque
 }
 
 // ListAcls returns entries without ids, because Kafka's protocol has none.
-func (b Client) ListAcls(ctx context.Context, in *controllerv1.ListAclsRequest) (*controllerv1.ListAclsResponse, error) {
+func (b Client) ListAcls(
+	ctx context.Context, in *controllerv1.ListAclsRequest,
+) (*controllerv1.ListAclsResponse, error) {
 	f := in.GetFilter()
 	req := &kmsg.DescribeACLsRequest{
 		ResourceType: kmsg.ACLResourceType(f.GetResourceType()), ResourceName: f.ResourceName,
@@ -95,7 +101,9 @@ func (b Client) ListAcls(ctx context.Context, in *controllerv1.ListAclsRequest) 
 }
 
 // AlterScramCredentials sends Kafka's AlterUserScramCredentials.
-func (b Client) AlterScramCredentials(ctx context.Context, in *controllerv1.AlterScramCredentialsRequest) (*controllerv1.AlterScramCredentialsResponse, error) {
+func (b Client) AlterScramCredentials(
+	ctx context.Context, in *controllerv1.AlterScramCredentialsRequest,
+) (*controllerv1.AlterScramCredentialsResponse, error) {
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	for _, d := range in.GetDeletions() {
 		req.Deletions = append(req.Deletions,
@@ -120,7 +128,9 @@ func (b Client) AlterScramCredentials(ctx context.Context, in *controllerv1.Alte
 }
 
 // ListScramCredentials sends Kafka's DescribeUserScramCredentials.
-func (b Client) ListScramCredentials(ctx context.Context, in *controllerv1.ListScramCredentialsRequest) (*controllerv1.ListScramCredentialsResponse, error) {
+func (b Client) ListScramCredentials(
+	ctx context.Context, in *controllerv1.ListScramCredentialsRequest,
+) (*controllerv1.ListScramCredentialsResponse, error) {
 	req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
 	for _, name := range in.GetNames() {
 		req.Users = append(req.Users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: name})

@@ -10,7 +10,9 @@ import (
 )
 
 // CreateTopics sends Kafka's CreateTopics, which can validate. It does not support assignments.
-func (b Client) CreateTopics(ctx context.Context, in *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
+func (b Client) CreateTopics(
+	ctx context.Context, in *controllerv1.CreateTopicsRequest,
+) (*controllerv1.CreateTopicsResponse, error) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.ValidateOnly = in.GetValidateOnly()
 	for _, t := range in.GetTopics() {
@@ -35,7 +37,9 @@ func (b Client) CreateTopics(ctx context.Context, in *controllerv1.CreateTopicsR
 }
 
 // DeleteTopics sends Kafka's DeleteTopics. It names the topics by id.
-func (b Client) DeleteTopics(ctx context.Context, in *controllerv1.DeleteTopicsRequest) (*controllerv1.DeleteTopicsResponse, error) {
+func (b Client) DeleteTopics(
+	ctx context.Context, in *controllerv1.DeleteTopicsRequest,
+) (*controllerv1.DeleteTopicsResponse, error) {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	for _, t := range in.GetTopics() {
 		var topic kmsg.DeleteTopicsRequestTopic
@@ -55,7 +59,9 @@ func (b Client) DeleteTopics(ctx context.Context, in *controllerv1.DeleteTopicsR
 }
 
 // CreatePartitions sends Kafka's CreatePartitions, which can validate. It does not support assignments.
-func (b Client) CreatePartitions(ctx context.Context, in *controllerv1.CreatePartitionsRequest) (*controllerv1.CreatePartitionsResponse, error) {
+func (b Client) CreatePartitions(
+	ctx context.Context, in *controllerv1.CreatePartitionsRequest,
+) (*controllerv1.CreatePartitionsResponse, error) {
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.ValidateOnly = in.GetValidateOnly()
 	for _, t := range in.GetTopics() {
@@ -74,7 +80,9 @@ func (b Client) CreatePartitions(ctx context.Context, in *controllerv1.CreatePar
 }
 
 // AlterReassignments sends Kafka's AlterPartitionReassignments.
-func (b Client) AlterReassignments(ctx context.Context, in *controllerv1.AlterReassignmentsRequest) (*controllerv1.AlterReassignmentsResponse, error) {
+func (b Client) AlterReassignments(
+	ctx context.Context, in *controllerv1.AlterReassignmentsRequest,
+) (*controllerv1.AlterReassignmentsResponse, error) {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	for _, p := range in.GetPartitions() {
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.GetTopic() {

@@ -12,8 +12,8 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-// A snapshot from the history is the one that a save at that moment wrote. Its restore beside running brokers is refused
-// until the operator accepts what it drops, and it keeps the records that were written since.
+// A snapshot from the history is the one that a save at that moment wrote. Its restore beside running brokers is
+// refused until the operator accepts what it drops, and it keeps the records that were written since.
 func TestSnapshotOfAnEarlierMomentRestores(t *testing.T) {
 	c := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1})
 	skiff(t, c, "topic", "create", "audit", "--partitions", "1")

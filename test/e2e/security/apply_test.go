@@ -14,6 +14,7 @@ import (
 	"github.com/creack/pty"
 
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/pki"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -118,6 +119,7 @@ func TestATeamManagesItsTopicsThroughABroker(t *testing.T) {
 
 	before := skiff(t, c, "export")
 	expectScript(t, c, apply("{name: team-b.orders}"), exit.CodeFailed, "AUTHORIZATION_FAILED")
+	expectScript(t, c, apply("{name: payroll, state: absent}")+" --yes", exit.CodeFailed, "AUTHORIZATION_FAILED")
 	expectScript(t, c, apply("{name: payroll, configs: {retention.ms: 1}}")+" --yes",
 		exit.CodeFailed, "AUTHORIZATION_FAILED")
 	for _, kind := range []string{"acls", "quotas", "users", "cluster", "brokers", "groups", "topics,acls"} {
@@ -138,6 +140,49 @@ func TestATeamManagesItsTopicsThroughABroker(t *testing.T) {
 	expectScript(t, c, "skiff export --kind topics"+alice, exit.CodeFailed, "payroll", "!scope:")
 	expectScript(t, c, "skiff export --kind topics --prefix team-a."+alice, 0, "team-a.orders")
 	expectScript(t, c, change+" --check", 0)
+}
+
+func TestAnOperatorWhoIsNoSuperUserKeepsItsRightsAndGetsNoMore(t *testing.T) {
+	t.Parallel()
+	c := startSecure(t, 1)
+	setPassword(t, c, "ops")
+	expectOutput(t, c, "topic create orders --config retention.ms=5000000")
+	expectOutput(t, c, "quota set user ops producer_byte_rate=7654321")
+	expectOutput(t, c, "acl add --allow-principal User:ops --operation Alter --cluster")
+	expectOutput(t, c, "acl add --allow-principal User:CN=ops --operation Alter --cluster")
+	c.AwaitAgreement(patience)
+	own := c.CA().Write(t.TempDir(), c.CA().Issue(pki.Client("ops")))
+	certificate := " --command-config " + saveLines(t, filepath.Join(t.TempDir(), "ops.properties"),
+		"security.protocol=SSL", "tls.cert.file="+own.Cert, "tls.key.file="+own.Key, "tls.ca.file="+own.CA)
+	atQuorum := certificate + " --controllers " + c.Controllers()[0]
+
+	// The metadata that this operator may read has no users and no quotas.
+	expectScript(t, c, "skiff export --kind users"+atQuorum, 0, "name: ops")
+	expectScript(t, c, "skiff export"+atQuorum, exit.CodeFailed, "needs DescribeConfigs", "!scope:")
+	expectScript(t, c, "skiff export --as-of 0s"+atQuorum, exit.CodeFailed, "super user", "!scope:")
+
+	password := " --command-config " + passwordFile(t, c, "ops", appPassword)
+	for login, principal := range map[string]string{
+		atQuorum: "User:CN=ops", certificate + " --bootstrap-server " + c.TLSServers()[0]: "User:CN=ops",
+		password + " --bootstrap-server " + c.BootstrapServers()[0]: "User:ops",
+	} {
+		without := "skiff export --kind acls | grep -v " + principal + " | skiff apply -f - --prune --yes"
+		expectScript(t, c, without+login, exit.CodeUsage, "would take your own access")
+	}
+
+	// Alter on the cluster allows an undelete, but not one that changes configs.
+	moment := fmt.Sprint(c.AwaitAgreement(patience).MetadataOffset)
+	undo := saveLines(t, filepath.Join(t.TempDir(), "undo.yaml"),
+		skiff(t, c, "export", "--kind", "topics", "--as-of", moment))
+	expectOutput(t, c, "topic alter orders --config retention.ms=4000000")
+	expectOutput(t, c, "topic delete orders --yes")
+	expectScript(t, c, "skiff apply -f "+undo+atQuorum, exit.CodeFailed, "AlterConfigs", "nothing was changed")
+
+	expectOutput(t, c, "acl add --allow-principal User:CN=ops --operation DescribeConfigs --cluster")
+	expectOutput(t, c, "acl add --allow-principal User:CN=ops --operation AlterConfigs --topic orders")
+	c.AwaitAgreement(patience)
+	expectScript(t, c, "skiff apply -f "+undo+atQuorum, 0, "undelete")
+	expectScript(t, c, "skiff export"+atQuorum, 0, "7654321", "5000000")
 }
 
 // answer runs a script on a terminal, types a line at its question, and returns the exit code.

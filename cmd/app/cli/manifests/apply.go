@@ -36,8 +36,10 @@ func ApplyCommand() *cobra.Command {
 	var files []string
 	var a Apply
 	cmd := &cobra.Command{
-		Use: "apply -f FILE", Short: "Make the topics, configs, ACLs, quotas and users match files", Args: session.NoArgs,
-		Long: `Check the files, print the plan, and make the changes with your own rights. "skiff export" shows the format.
+		Use: "apply -f FILE", Short: "Make the topics, configs, ACLs, quotas and users match files",
+		Args: session.NoArgs,
+		Long: `Check the files, print the plan, and make the changes with your own rights.
+"skiff export" shows the format.
 
 A listed object gets exactly the listed configs. An unlisted topic is never deleted or changed; only
 "state: absent" deletes one. A step that can remove records or weaken their protection needs a
@@ -67,8 +69,10 @@ The exit code is 10 if --check finds a difference, or if an undo is incomplete.`
 	flags.StringArrayVarP(&files, "file", "f", nil,
 		"a `FILE`, a directory with YAML files at any depth, or - for standard input (repeatable)")
 	flags.BoolVar(&a.DryRun, "dry-run", false, "check and print the plan, and change nothing")
-	flags.BoolVar(&a.Check, "check", false, "change nothing, name who caused each difference, and exit with 10 if there is one")
-	flags.BoolVar(&a.Prune, "prune", false, "remove the unlisted ACLs, quotas, and cluster, broker and group configs in the files' scopes")
+	flags.BoolVar(&a.Check, "check", false,
+		"change nothing, name who caused each difference, and exit with 10 if there is one")
+	flags.BoolVar(&a.Prune, "prune", false,
+		"remove the unlisted ACLs, quotas, and cluster, broker and group configs in the files' scopes")
 	flags.BoolVar(&a.SetPasswords, "set-passwords", false, "also set the passwords of the users that exist already")
 	flags.BoolVarP(&a.Yes, "yes", "y", false, "confirm the steps that can remove records or weaken their protection")
 	return cmd

@@ -21,7 +21,9 @@ import (
 const risksShown = 15
 
 // confirmed returns the plan to run. The answer may take minutes, so it then plans again, and compares the two plans.
-func (a Apply) confirmed(ctx context.Context, r *remote.Remote, m *manifest.Manifest, p *plan.Plan) (*plan.Plan, error) {
+func (a Apply) confirmed(
+	ctx context.Context, r *remote.Remote, m *manifest.Manifest, p *plan.Plan,
+) (*plan.Plan, error) {
 	steps, changes := p.Risks()
 	if len(steps) == 0 || a.Yes {
 		return p, nil
@@ -36,7 +38,8 @@ func (a Apply) confirmed(ctx context.Context, r *remote.Remote, m *manifest.Mani
 	}
 	again, err := r.Plan(ctx, m, a.Options)
 	if err == nil && !slices.EqualFunc(p.Steps, again.Steps, (*plan.Step).Confirms) {
-		err = exit.Failed("run the command again to see the new plan", "the cluster has changed since the plan; nothing was changed")
+		err = exit.Failed("run the command again to see the new plan",
+			"the cluster has changed since the plan; nothing was changed")
 	}
 	return again, err
 }

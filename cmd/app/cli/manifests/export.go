@@ -20,7 +20,8 @@ func ExportCommand() *cobra.Command {
 	var kinds []string
 	prefix, schema := "", false
 	cmd := &cobra.Command{
-		Use: "export", Short: "Print the topics, configs, ACLs, quotas and users as a file for skiff apply", Args: session.NoArgs,
+		Use: "export", Short: "Print the topics, configs, ACLs, quotas and users as a file for skiff apply",
+		Args: session.NoArgs,
 		Long: `Print what people have set in the cluster, as YAML. The file has no secrets, no internal topics and no
 assignments. It begins with its scope, which says what "skiff apply --prune" may remove.
 
@@ -74,7 +75,8 @@ func export(cmd *cobra.Command, s *session.Session, scope manifest.Scope, allKin
 		r.Warn("the export leaves out " + line)
 	}
 	if m.AsOf != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "this is the state at metadata offset %d; --as-of %[1]d gives the same file again\n", *m.AsOf)
+		fmt.Fprintf(cmd.ErrOrStderr(),
+			"this is the state at metadata offset %d; --as-of %[1]d gives the same file again\n", *m.AsOf)
 	}
 	return m.Marshal()
 }

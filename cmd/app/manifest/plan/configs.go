@@ -13,7 +13,9 @@ import (
 func (b *builder) serverAndGroupConfigs() {
 	notTopics := func(configs map[fsm.ConfigResource]map[string]string) map[fsm.ConfigResource]map[string]string {
 		configs = maps.Clone(configs)
-		maps.DeleteFunc(configs, func(r fsm.ConfigResource, _ map[string]string) bool { return manifest.KindOf(r) == manifest.Topics })
+		maps.DeleteFunc(configs, func(r fsm.ConfigResource, _ map[string]string) bool {
+			return manifest.KindOf(r) == manifest.Topics
+		})
 		return configs
 	}
 	for _, r := range union(notTopics(b.want.Configs), notTopics(b.have.Configs), manifest.CompareResources) {
@@ -45,13 +47,16 @@ func (b *builder) configChanges(r fsm.ConfigResource, has map[string]string) []*
 
 func (b *builder) configure(r fsm.ConfigResource, s *Step) {
 	changes, after := b.applyChanges(r, s.Changes)
-	if len(changes) > 0 && b.add(s, &controllerv1.AlterConfigsResource{Type: int32(r.Type), Name: r.Name, Changes: changes}) {
+	if len(changes) > 0 &&
+		b.add(s, &controllerv1.AlterConfigsResource{Type: int32(r.Type), Name: r.Name, Changes: changes}) {
 		b.after[r] = after
 	}
 }
 
 // applyChanges returns changes of configs as the controller takes them, and their result.
-func (b *builder) applyChanges(r fsm.ConfigResource, changes []*Change) (items []*controllerv1.ConfigChange, after map[string]string) {
+func (b *builder) applyChanges(
+	r fsm.ConfigResource, changes []*Change,
+) (items []*controllerv1.ConfigChange, after map[string]string) {
 	after = map[string]string{}
 	maps.Copy(after, b.have.Configs[r])
 	for _, c := range changes {
@@ -65,14 +70,15 @@ func (b *builder) applyChanges(r fsm.ConfigResource, changes []*Change) (items [
 }
 
 // groupConfigs puts a weaker default into one request with the other changes of keys that protect records. For example,
-// a file lowers the cluster's retention and gives one topic a long one of its own. Between two requests that topic would
-// have the short retention. A stronger default only has to come first, which it does.
+// a file lowers the cluster's retention and gives one topic a long one of its own. Between two requests that topic
+// would have the short retention. A stronger default only has to come first, which it does.
 func (b *builder) groupConfigs() {
 	var steps []*Step
 	weaker := false
 	for _, s := range b.plan.Steps {
 		r, _ := s.Object.(fsm.ConfigResource)
-		if s.Action == Configure && slices.ContainsFunc(s.Changes, func(c *Change) bool { return guardOf(r, c.Key) != nil }) {
+		guarded := func(c *Change) bool { return guardOf(r, c.Key) != nil }
+		if s.Action == Configure && slices.ContainsFunc(s.Changes, guarded) {
 			risky := slices.ContainsFunc(s.Changes, func(c *Change) bool { return c.Risk != "" })
 			steps, weaker = append(steps, s), weaker || risky && manifest.KindOf(r) != manifest.Topics
 		}

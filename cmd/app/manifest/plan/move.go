@@ -76,13 +76,16 @@ func (b *builder) resize(p manifest.Partition, factor int) (chosen []int32) {
 	}
 	for len(chosen) < factor && len(candidates) > 0 {
 		best := slices.MinFunc(candidates, func(x, y int32) int { return slices.Compare(rank(x), rank(y)) })
-		chosen, candidates = append(chosen, best), slices.DeleteFunc(candidates, func(id int32) bool { return id == best })
+		chosen = append(chosen, best)
+		candidates = slices.DeleteFunc(candidates, func(id int32) bool { return id == best })
 	}
 	for _, id := range chosen {
 		load[id]++
 	}
 	if len(p.Replicas) > factor { // keep the order, which says who leads
-		slices.SortFunc(chosen, func(x, y int32) int { return cmp.Compare(slices.Index(p.Replicas, x), slices.Index(p.Replicas, y)) })
+		slices.SortFunc(chosen, func(x, y int32) int {
+			return cmp.Compare(slices.Index(p.Replicas, x), slices.Index(p.Replicas, y))
+		})
 	}
 	return chosen
 }

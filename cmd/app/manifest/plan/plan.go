@@ -73,14 +73,15 @@ type Step struct {
 	Changes []*Change         `json:"changes"`
 	// Object is a key of [manifest.Manifest.At], or an [fsm.ScramID].
 	Object fmt.Stringer `json:"-"`
-	// Items are the step's part of the request to the controller, such as a CreatableTopic. A credential lacks its password.
+	// Items are the step's part of the request to the controller, such as a CreatableTopic.
+	// A credential lacks its password.
 	Items []proto.Message `json:"-"`
 	// SameRequest is set for the steps that must take effect at once; see [builder.groupConfigs].
 	SameRequest bool `json:"-"`
 }
 
-// Confirms reports whether a confirmation of s also holds for a step of a later plan. Salts and new replicas may differ.
-// Producers go on writing, so the records at risk may grow, but not to more than twice as many.
+// Confirms reports whether a confirmation of s also holds for a step of a later plan. Salts and new replicas may
+// differ. Producers go on writing, so the records at risk may grow, but not to more than twice as many.
 func (s *Step) Confirms(other *Step) bool {
 	grown := func(a, b *Loss) bool {
 		return a != nil && b != nil && a.RecordsMax != nil && b.RecordsMax != nil && *b.RecordsMax > 2**a.RecordsMax
@@ -88,7 +89,8 @@ func (s *Step) Confirms(other *Step) bool {
 	same := func(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
 	return s.StepID == other.StepID && (s.Action != Delete || proto.Equal(s.Items[0], other.Items[0])) &&
 		slices.EqualFunc(s.Changes, other.Changes, func(a, b *Change) bool {
-			return a.Key == b.Key && same(a.Old, b.Old) && same(a.New, b.New) && a.Risk == b.Risk && !grown(a.Loss, b.Loss)
+			return a.Key == b.Key && same(a.Old, b.Old) && same(a.New, b.New) &&
+				a.Risk == b.Risk && !grown(a.Loss, b.Loss)
 		})
 }
 

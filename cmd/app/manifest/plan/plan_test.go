@@ -88,11 +88,17 @@ func TestRisksComeFromEffectiveValues(t *testing.T) {
 		{topic("retention.ms: -1"), topic(""), "the retention gets shorter (-1 -> 604800000) [a]"},
 		{topic(""), topic("retention.ms: 604800000"), ""},
 		{topic("retention.ms: -1"), topic("") + cluster("log.retention.ms: -1"), ""},
-		{topic("") + cluster("log.retention.ms: -1"), topic("retention.ms: 999999999999"), "the retention gets shorter (-1 -> 999999999999) [a]"},
+		{topic("") +
+			cluster("log.retention.ms: -1"), topic("retention.ms: 999999999999"),
+			"the retention gets shorter (-1 -> 999999999999) [a]"},
 		{topic("") + cluster("log.retention.ms: -1"), cluster(""), "the retention gets shorter (-1 -> 604800000) [a]"},
-		{"topics: [{name: a}, {name: b}]", topic("retention.ms: -1") + cluster("log.retention.ms: 5"), "the retention gets shorter (604800000 -> 5) [b]"},
-		{topic("") + "brokers: [{id: 2, configs: {log.retention.ms: -1}}]", "brokers: [{id: 2}]", "the retention gets shorter (-1 -> 604800000) [a]"},
-		{topic("retention.ms: 9") + "brokers: [{id: 2, configs: {log.retention.ms: 8}}]", topic(""), "the retention gets shorter (9 -> 8) [a]"},
+		{"topics: [{name: a}, {name: b}]", topic("retention.ms: -1") +
+			cluster("log.retention.ms: 5"), "the retention gets shorter (604800000 -> 5) [b]"},
+		{topic("") +
+			"brokers: [{id: 2, configs: {log.retention.ms: -1}}]",
+			"brokers: [{id: 2}]", "the retention gets shorter (-1 -> 604800000) [a]"},
+		{topic("retention.ms: 9") +
+			"brokers: [{id: 2, configs: {log.retention.ms: 8}}]", topic(""), "the retention gets shorter (9 -> 8) [a]"},
 		{topic("retention.bytes: 6000"), topic(""), "the retention gets smaller (6000 -> 5000) [a]"},
 		{topic("retention.bytes: 4000"), topic(""), ""},
 		{"topics: []", cluster("log.retention.ms: 5"), ""},
@@ -102,7 +108,8 @@ func TestRisksComeFromEffectiveValues(t *testing.T) {
 		{topic("cleanup.policy: compact, min.compaction.lag.ms: 5"), topic("cleanup.policy: compact"), "compaction removes values sooner (5 -> 0) [a]"},
 		{topic("cleanup.policy: compact"), topic("cleanup.policy: compact, delete.retention.ms: 1"), "compaction removes tombstones sooner (86400000 -> 1) [a]"},
 		{topic(""), topic("delete.retention.ms: 1"), ""},
-		{topic("min.insync.replicas: 3") + cluster("min.insync.replicas: 2"), topic(""), "fewer replicas acknowledge a write (3 -> 2)"},
+		{topic("min.insync.replicas: 3") +
+			cluster("min.insync.replicas: 2"), topic(""), "fewer replicas acknowledge a write (3 -> 2)"},
 		{cluster("min.insync.replicas: 2"), cluster("min.insync.replicas: 1"), "fewer replicas acknowledge a write (2 -> 1)"},
 		{topic("flush.messages: 1"), topic(""), "records reach the disk later (1 -> 9223372036854775807)"},
 		{cluster("log.flush.interval.ms: 0"), cluster("log.flush.interval.ms: 1"), "records reach the disk later (0 -> 1)"},
@@ -133,7 +140,9 @@ func TestASilentBrokerMayHaveAnyDefault(t *testing.T) {
 func TestADefaultChangesTogetherWithTheTopicsThatLeaveIt(t *testing.T) {
 	have := clusterOf(t, "topics: [{name: a}, {name: b}]")
 	topics := "topics: [{name: a, configs: {segment.ms: 5}}, {name: b, configs: {retention.ms: -1}}]\n"
-	for cluster, want := range map[string][]string{"log.retention.ms: 5": {"cluster", "topic b"}, "log.retention.ms: -1": nil} {
+	for cluster, want := range map[string][]string{
+		"log.retention.ms: 5": {"cluster", "topic b"}, "log.retention.ms: -1": nil,
+	} {
 		var got []string
 		for i, s := range build(t, topics+"cluster: {configs: {"+cluster+"}}", have, Options{}).Steps {
 			if s.SameRequest && i == len(got) {
@@ -237,6 +246,7 @@ func TestACallerKeepsItsOwnAccess(t *testing.T) {
 		{me, alter, "", true}, {me, alter + read, alter, true}, {me, everybody, "", true}, {me, alter, alter + denial, true},
 		{me, alter + read, alter + wider, false}, {me, alter + others + public, alter, false}, {me, everybody, alter, false},
 		{me, alter + open, alter, true}, {me, alter + open, alter + wider, false}, {me, alter, alter + myDenial, true},
+		{&Caller{Principals: []string{"User:me", "User:other"}}, alter + others, others, true},
 		{mapped, alter, "", true}, {mapped, alter + read, alter, false},
 		{super, alter + others, "", false}, {super, all, "", true}, {nil, all, denial, false},
 	} {
@@ -249,7 +259,10 @@ func TestACallerKeepsItsOwnAccess(t *testing.T) {
 }
 
 func TestReplicasAreChosenBySyncRackAndLoad(t *testing.T) {
-	racks := map[int32]manifest.Broker{1: {"a", true}, 2: {"a", true}, 3: {"b", true}, 4: {"b", true}, 5: {"c", false}}
+	racks := map[int32]manifest.Broker{
+		1: {Rack: "a", Open: true}, 2: {Rack: "a", Open: true}, 3: {Rack: "b", Open: true}, 4: {Rack: "b", Open: true},
+		5: {Rack: "c"},
+	}
 	for _, c := range []struct {
 		replicas, isr []int32
 		factor        int
@@ -262,9 +275,12 @@ func TestReplicasAreChosenBySyncRackAndLoad(t *testing.T) {
 	} {
 		have := clusterOf(t, "topics: [{name: a}]")
 		have.Brokers = racks
-		have.Topics["a"] = manifest.LiveTopic{Partitions: slices.Repeat([]manifest.Partition{{Replicas: c.replicas, ISR: c.isr}}, 2)}
+		have.Topics["a"] = manifest.LiveTopic{
+			Partitions: slices.Repeat([]manifest.Partition{{Replicas: c.replicas, ISR: c.isr}}, 2),
+		}
 		var got [][]int32
-		for _, item := range build(t, fmt.Sprintf("topics: [{name: a, replication_factor: %d}]", c.factor), have, Options{}).Steps[0].Items {
+		for _, item := range build(t, fmt.Sprintf("topics: [{name: a, replication_factor: %d}]", c.factor),
+			have, Options{}).Steps[0].Items {
 			got = append(got, item.(*controllerv1.Reassignment).GetReplicas().GetIds())
 		}
 		if fmt.Sprint(got) != c.want {

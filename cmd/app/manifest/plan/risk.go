@@ -116,7 +116,8 @@ func (b *builder) assess(before map[fsm.ConfigResource]map[string]string, r fsm.
 			continue
 		}
 		if g.compacts && manifest.KindOf(r) == manifest.Topics {
-			if policy, known := b.effective(b.after, r, topicconfig.CleanupPolicy, broker); known && !strings.Contains(policy, "compact") {
+			policy, known := b.effective(b.after, r, topicconfig.CleanupPolicy, broker)
+			if known && !strings.Contains(policy, "compact") {
 				continue
 			}
 		}
@@ -164,11 +165,14 @@ func (b *builder) brokerIDs() []int32 {
 }
 
 // effective returns the value of a topic config on one broker. It starts at the level of r (KIP-226).
-func (b *builder) effective(configs map[fsm.ConfigResource]map[string]string, r fsm.ConfigResource, name string, broker int32) (_ string, known bool) {
+func (b *builder) effective(
+	configs map[fsm.ConfigResource]map[string]string, r fsm.ConfigResource, name string, broker int32,
+) (_ string, known bool) {
 	key, _ := topicconfig.Lookup(name)
 	levels := []fsm.ConfigResource{r, fsm.BrokerResource(fmt.Sprint(broker)), fsm.BrokerResource("")}
 	sources := []topicconfig.Source{topicconfig.SourceTopic, topicconfig.SourceBroker, topicconfig.SourceClusterDefault}
-	for i := slices.Index([]manifest.Kind{manifest.Topics, manifest.Brokers, manifest.Cluster}, manifest.KindOf(r)); i < len(levels); i++ {
+	first := slices.Index([]manifest.Kind{manifest.Topics, manifest.Brokers, manifest.Cluster}, manifest.KindOf(r))
+	for i := first; i < len(levels); i++ {
 		values, read := configs[levels[i]]
 		if !read { // the caller may not read this level, but a broker names it as a synonym
 			defaults, responded := b.Defaults()[broker]

@@ -56,7 +56,8 @@ func (b *builder) acl(a fsm.ACL, othersRemain bool) {
 	if b.want.ACLs[a] {
 		entry := a.Record()
 		entry.Id = nil
-		b.add(b.step(map[int32]Action{manifest.Deny: AddDeny, manifest.Allow: AddAllow}[a.Permission], a, appears()), entry)
+		action := map[int32]Action{manifest.Deny: AddDeny, manifest.Allow: AddAllow}[a.Permission]
+		b.add(b.step(action, a, appears()), entry)
 		return
 	}
 	action, gone := RemoveAllow, disappears()
@@ -79,7 +80,8 @@ func (b *builder) checkOwnAccess(changed, kept []fsm.ACL) {
 	}
 	own := func(a fsm.ACL) bool { return slices.Contains(b.Caller.Principals, a.Principal) }
 	before := slices.Collect(maps.Keys(b.have.ACLs))
-	identified := b.Caller.Certain || slices.ContainsFunc(before, func(a fsm.ACL) bool { return own(a) && onCluster(a) })
+	identified := b.Caller.Certain ||
+		slices.ContainsFunc(before, func(a fsm.ACL) bool { return own(a) && onCluster(a) })
 	mayBeOwn := func(a fsm.ACL) bool { return own(a) || a.Principal == everyone || !identified && onCluster(a) }
 	explains := func(a fsm.ACL) bool { return mayBeOwn(a) && onCluster(a) && includes(a, authorizer.ClusterAction) }
 	if b.Caller.ClusterAction && !slices.ContainsFunc(before, explains) {
@@ -98,7 +100,8 @@ func (b *builder) checkOwnAccess(changed, kept []fsm.ACL) {
 				needed = authorizer.Operation(a.Operation)
 			}
 			takes = !slices.ContainsFunc(kept, func(k fsm.ACL) bool {
-				return (own(k) || k.Principal == a.Principal || k.Principal == everyone) && includes(k, needed) && replaces(k, a)
+				sure := k.Principal == a.Principal || k.Principal == everyone || own(k) && b.Caller.Certain
+				return sure && includes(k, needed) && replaces(k, a)
 			})
 		}
 		if takes && b.err == nil {
@@ -120,7 +123,8 @@ func includes(a fsm.ACL, op authorizer.Operation) bool {
 func replaces(k, a fsm.ACL) bool {
 	covers := resourceOf(k) == resourceOf(a) || k.PatternType == manifest.Literal && k.ResourceName == "*" ||
 		k.PatternType == manifest.Prefixed && strings.HasPrefix(a.ResourceName, k.ResourceName)
-	return covers && k.ResourceType == a.ResourceType && k.Permission == manifest.Allow && (k.Host == "*" || k.Host == a.Host)
+	return covers && k.ResourceType == a.ResourceType &&
+		k.Permission == manifest.Allow && (k.Host == "*" || k.Host == a.Host)
 }
 
 // QuotaName returns the name of a quota's step, such as `quota of user "alice"`. The quotes keep the names unique.
@@ -147,7 +151,8 @@ func (b *builder) quotas() {
 	for _, entity := range union(b.want.Quotas, b.have.Quotas, manifest.CompareEntities) {
 		want, listed := b.want.Quotas[entity]
 		s := b.step(SetQuota, entity, differences(texts(b.have.Quotas[entity]), texts(want))...)
-		if s.Name = QuotaName(entity); len(s.Changes) == 0 || !listed && (!manifest.Listable(entity) || !b.prunes(entity)) {
+		s.Name = QuotaName(entity)
+		if len(s.Changes) == 0 || !listed && (!manifest.Listable(entity) || !b.prunes(entity)) {
 			continue
 		}
 		item := &controllerv1.AlterQuotas{Entity: entity.Proto()}
@@ -176,7 +181,8 @@ func (b *builder) users() {
 			missing := !exists && (want.Mechanism == m || want.Mechanism == 0 && (len(has) == 0 || unfinished))
 			if missing && !want.HasPassword() {
 				s.Name = name.String()
-				b.skip(s, fmt.Sprintf("add password_file or password_env, or run `%s`", advice.Command("user set", string(name), "")),
+				b.skip(s, fmt.Sprintf("add password_file or password_env, or run `%s`",
+					advice.Command("user set", string(name), "")),
 					"it does not exist, and the file names no password")
 				break
 			}

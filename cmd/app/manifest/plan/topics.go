@@ -47,7 +47,8 @@ func (b *builder) topic(r fsm.ConfigResource, want manifest.Topic) {
 	switch {
 	case exists && !want.ID.IsZero() && want.ID != live.ID:
 		b.skip(b.step(Undelete, r, appears()),
-			fmt.Sprintf("`skiff topic undelete --id %s --name %s-old` recovers the old topic beside the new one", want.ID, r.Name),
+			fmt.Sprintf("`skiff topic undelete --id %s --name %s-old` recovers the old topic beside the new one",
+				want.ID, r.Name),
 			"the name now has the id %s, not %s; a producer may have auto-created it", live.ID, want.ID)
 	case want.Absent && exists:
 		gone := disappears()
@@ -75,7 +76,8 @@ func (b *builder) create(r fsm.ConfigResource, want manifest.Topic) {
 		s.Changes = append(s.Changes, &Change{Key: KeyReplicationFactor, New: new(fmt.Sprint(want.ReplicationFactor))})
 	}
 	for _, c := range b.configChanges(r, nil) {
-		s.Changes, item.Configs = append(s.Changes, c), append(item.Configs, &controllerv1.TopicConfig{Key: c.Key, Value: c.New})
+		s.Changes = append(s.Changes, c)
+		item.Configs = append(item.Configs, &controllerv1.TopicConfig{Key: c.Key, Value: c.New})
 	}
 	if b.allowsMinISR(s, want.ReplicationFactor) {
 		b.add(s, item)
@@ -86,7 +88,9 @@ func (b *builder) create(r fsm.ConfigResource, want manifest.Topic) {
 // its records at once. live is empty if there has been no dry run.
 func (b *builder) undelete(r fsm.ConfigResource, want manifest.Topic, live manifest.LiveTopic) {
 	s := b.step(Undelete, r, appears())
-	item := &controllerv1.UndeleteTopicRequest{TopicId: want.ID.Bytes(), Name: r.Name, ReplicationFactor: want.ReplicationFactor}
+	item := &controllerv1.UndeleteTopicRequest{
+		TopicId: want.ID.Bytes(), Name: r.Name, ReplicationFactor: want.ReplicationFactor,
+	}
 	if live.Deleted {
 		s.Changes = append(s.Changes, b.configChanges(r, b.have.Configs[r])...)
 	}
@@ -131,7 +135,9 @@ func (b *builder) grow(r fsm.ConfigResource, want manifest.Topic, live manifest.
 // allowsMinISR applies the controller's limit of min.insync.replicas. A dry run cannot do that, because earlier steps
 // may raise the limit. factor is 0 if it is unknown.
 func (b *builder) allowsMinISR(s *Step, factor int32) bool {
-	i := slices.IndexFunc(s.Changes, func(c *Change) bool { return c.Key == topicconfig.MinInSyncReplicas && c.New != nil })
+	i := slices.IndexFunc(s.Changes, func(c *Change) bool {
+		return c.Key == topicconfig.MinInSyncReplicas && c.New != nil
+	})
 	if i < 0 || factor == 0 {
 		return true
 	}

@@ -85,8 +85,9 @@ func authorOf(mentions map[subject][]mention, s *plan.Step, c *plan.Change) *pla
 	for _, m := range mentions[key] {
 		if key.part != partConfigs || valueIn(m.change.GetBefore(), c.Key) != valueIn(m.change.GetAfter(), c.Key) {
 			return &plan.Author{
-				Principal: cmp.Or(m.event.GetCause().GetPrincipal(), "the controller"), Address: m.event.GetCause().GetClientAddress(),
-				Time: inspect.TimeText(m.event.GetTimeMs()), MetadataOffset: m.event.GetMetadataOffset(),
+				Principal: cmp.Or(m.event.GetCause().GetPrincipal(), "the controller"),
+				Address:   m.event.GetCause().GetClientAddress(),
+				Time:      inspect.TimeText(m.event.GetTimeMs()), MetadataOffset: m.event.GetMetadataOffset(),
 			}
 		}
 	}

@@ -29,7 +29,7 @@ func (r *Remote) defaults(ctx context.Context) func() map[int32]plan.Defaults {
 	return sync.OnceValue(func() map[int32]plan.Defaults {
 		var sample []fsm.ConfigResource
 		for resource := range r.state.Configs {
-			if manifest.KindOf(resource) == manifest.Topics && !r.state.Topics[resource.Name].Deleted && !r.Cluster.HasQuorum() {
+			if manifest.KindOf(resource) == manifest.Topics && !r.Cluster.HasQuorum() {
 				sample = []fsm.ConfigResource{resource}
 			}
 		}
@@ -98,7 +98,8 @@ func (r *Remote) countRecords(ctx context.Context, p *plan.Plan) {
 		for _, name := range c.Loss.Topics {
 			for i := range r.state.Topics[name].Partitions {
 				id := inspect.PartitionID{Topic: name, Partition: int32(i)}
-				sum, known = sum+ends[id].Offset-starts[id].Offset, known && starts[id].Err == nil && ends[id].Err == nil
+				sum += ends[id].Offset - starts[id].Offset
+				known = known && starts[id].Err == nil && ends[id].Err == nil
 			}
 		}
 		if known {
@@ -118,7 +119,7 @@ func (r *Remote) tryUndeletes(ctx context.Context, m *manifest.Manifest, refused
 		resp, err := r.undelete(ctx, &controllerv1.UndeleteTopicRequest{
 			TopicId: want.ID.Bytes(), Name: name, ReplicationFactor: want.ReplicationFactor, ValidateOnly: true,
 		})
-		step, anyway := plan.StepID{Action: plan.Undelete, Name: resource.String()}, fmt.Sprint("`skiff topic undelete --id ", want.ID, "`")
+		step := plan.StepID{Action: plan.Undelete, Name: resource.String()}
 		switch empty := len(resp.GetEmptyPartitions()) + max(int(want.Partitions-resp.GetNumPartitions()), 0); {
 		case err != nil && !isRefusal(err):
 			return advice.QuorumError("undelete "+resource.String(), err)
@@ -126,8 +127,10 @@ func (r *Remote) tryUndeletes(ctx context.Context, m *manifest.Manifest, refused
 			next := cmp.Or(advice.ForCode(client.CodeOf(err)), "remove that cause, then repeat the undo")
 			refused[step] = plan.Refusal{Reason: client.RefusalIn(err).Message, Next: next}
 		case empty > 0:
-			refused[step] = plan.Refusal{Next: anyway + " recovers the others, and starts those empty",
-				Reason: fmt.Sprintf("no broker has the records of %d of its partitions", empty)}
+			refused[step] = plan.Refusal{
+				Reason: fmt.Sprintf("no broker has the records of %d of its partitions", empty),
+				Next:   fmt.Sprintf("`skiff topic undelete --id %s` recovers the others, and starts those empty", want.ID),
+			}
 		default:
 			r.addUndeleted(resource, want.ID, resp.GetDryRun())
 		}
@@ -153,7 +156,9 @@ func (r *Remote) pastDefaults(ctx context.Context, m *manifest.Manifest) map[fsm
 	return past
 }
 
-func (r *Remote) undelete(ctx context.Context, req *controllerv1.UndeleteTopicRequest) (*controllerv1.UndeleteTopicResponse, error) {
+func (r *Remote) undelete(
+	ctx context.Context, req *controllerv1.UndeleteTopicRequest,
+) (*controllerv1.UndeleteTopicResponse, error) {
 	if err := r.Cluster.QuorumErr(); err != nil {
 		return nil, err
 	}
@@ -204,7 +209,8 @@ func (r *Remote) caller() *plan.Caller {
 		return c
 	}
 	if c.Principals = []string{"User:ANONYMOUS"}; store != nil && store.Certificate() != nil {
-		c.Principals = []string{principal.User(store.Certificate().Subject.CommonName).String()} // the usual mapping rule
+		// The usual mapping rule gives the common name.
+		c.Principals = []string{principal.User(store.Certificate().Subject.CommonName).String()}
 		if name, err := principal.DistinguishedName(store.Certificate().RawSubject); err == nil {
 			c.Principals = append(c.Principals, principal.User(name).String())
 		}

@@ -124,12 +124,15 @@ func (r *Remote) readTopics(ctx context.Context, q query) error {
 			return advice.ItemError("topic "+name, err)
 		}
 		live := manifest.LiveTopic{ID: t.TopicID, Internal: t.IsInternal}
-		slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
+		slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int {
+			return cmp.Compare(a.Partition, b.Partition)
+		})
 		for _, p := range t.Partitions {
 			if target, moves := targets[inspect.PartitionID{Topic: name, Partition: p.Partition}]; moves {
 				p.Replicas = target
 			}
-			live.Partitions = append(live.Partitions, manifest.Partition{Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR})
+			live.Partitions = append(live.Partitions,
+				manifest.Partition{Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR})
 		}
 		r.state.Topics[name], r.rights.topics[name] = live, authorizer.Operations(t.AuthorizedOperations)
 		if !live.Internal && q.configs(fsm.TopicResource(name)) {
@@ -167,7 +170,8 @@ func (r *Remote) listMoves(ctx context.Context, a *inspect.Admin, targets map[in
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			targets[inspect.PartitionID{Topic: t.Topic, Partition: p.Partition}] = without(p.Replicas, p.RemovingReplicas)
+			id := inspect.PartitionID{Topic: t.Topic, Partition: p.Partition}
+			targets[id] = without(p.Replicas, p.RemovingReplicas)
 		}
 	}
 	return kerr.ErrorForCode(resp.ErrorCode)
@@ -215,8 +219,9 @@ func (r *Remote) readConfigsOf(ctx context.Context, k manifest.Kind, q query) er
 
 // ownSources has the source of the configs that a resource has itself.
 var ownSources = map[manifest.Kind]kmsg.ConfigSource{
-	manifest.Cluster: kmsg.ConfigSourceDynamicDefaultBrokerConfig, manifest.Brokers: kmsg.ConfigSourceDynamicBrokerConfig,
-	manifest.Topics: kmsg.ConfigSourceDynamicTopicConfig, manifest.Groups: kmsg.ConfigSourceGroupConfig,
+	manifest.Cluster: kmsg.ConfigSourceDynamicDefaultBrokerConfig,
+	manifest.Brokers: kmsg.ConfigSourceDynamicBrokerConfig,
+	manifest.Topics:  kmsg.ConfigSourceDynamicTopicConfig, manifest.Groups: kmsg.ConfigSourceGroupConfig,
 }
 
 func (r *Remote) describeConfigs(ctx context.Context, resources []fsm.ConfigResource) error {
@@ -227,7 +232,9 @@ func (r *Remote) describeConfigs(ctx context.Context, resources []fsm.ConfigReso
 				return err
 			}
 			for _, described := range resp.Resources {
-				resource := fsm.ConfigResource{Type: metadatav1.ConfigResourceType(described.ResourceType), Name: described.ResourceName}
+				resource := fsm.ConfigResource{
+					Type: metadatav1.ConfigResourceType(described.ResourceType), Name: described.ResourceName,
+				}
 				if err := kerr.ErrorForCode(described.ErrorCode); err != nil {
 					return refusedRead(fmt.Sprint("read the configs of ", resource), err)
 				}
@@ -239,7 +246,8 @@ func (r *Remote) describeConfigs(ctx context.Context, resources []fsm.ConfigReso
 				}
 				r.state.Configs[resource] = own
 			}
-			if i := slices.IndexFunc(chunk, func(c fsm.ConfigResource) bool { return r.state.Configs[c] == nil }); i >= 0 {
+			missing := func(c fsm.ConfigResource) bool { return r.state.Configs[c] == nil }
+			if i := slices.IndexFunc(chunk, missing); i >= 0 {
 				return fmt.Errorf("the DescribeConfigs response lacks %s", chunk[i])
 			}
 			return nil
@@ -263,7 +271,9 @@ func describeRequest(resources ...fsm.ConfigResource) *kmsg.DescribeConfigsReque
 func (r *Remote) readACLs(ctx context.Context, a *inspect.Admin) error {
 	const matchAny = 1
 	resp, err := viabroker.Client{Kafka: a.Kafka}.ListAcls(ctx, &controllerv1.ListAclsRequest{
-		Filter: &controllerv1.AclFilter{ResourceType: matchAny, PatternType: matchAny, Operation: matchAny, Permission: matchAny},
+		Filter: &controllerv1.AclFilter{
+			ResourceType: matchAny, PatternType: matchAny, Operation: matchAny, Permission: matchAny,
+		},
 	})
 	if errors.Is(err, kerr.SecurityDisabled) {
 		return exit.Failed(advice.ForError(err), "%w", unsupportedKind{manifest.ACLs, "the brokers have no authorizer"})

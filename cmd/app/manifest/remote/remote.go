@@ -72,14 +72,17 @@ func (r *Remote) read(ctx context.Context, q query) error {
 	return r.readBrokers(ctx, q)
 }
 
-// Export returns the manifest of a scope, now or at the moment asOf. If lenient is set, it takes a kind out of the scope
-// that the brokers cannot list, such as ACLs without an authorizer. A denial is always an error.
-func (r *Remote) Export(ctx context.Context, scope manifest.Scope, asOf string, lenient bool) (*manifest.Manifest, error) {
+// Export returns the manifest of a scope, now or at the moment asOf. If lenient is set, it takes a kind out of the
+// scope that the brokers cannot list, such as ACLs without an authorizer. A denial is always an error.
+func (r *Remote) Export(
+	ctx context.Context, scope manifest.Scope, asOf string, lenient bool,
+) (*manifest.Manifest, error) {
 	covers := func(resource fsm.ConfigResource) bool { return scope.Covers(resource) }
 	err := r.read(ctx, query{kinds: scope.Kinds, configs: covers, scoped: covers, asOf: asOf})
 	if missing, ok := errors.AsType[unsupportedKind](err); ok && lenient {
 		r.Warn(fmt.Sprintf("the scope of this export lacks a kind: %v", missing))
-		scope.Kinds = slices.DeleteFunc(slices.Clone(scope.Kinds), func(k manifest.Kind) bool { return k == missing.kind })
+		i := slices.Index(scope.Kinds, missing.kind)
+		scope.Kinds = slices.Concat(scope.Kinds[:i], scope.Kinds[i+1:])
 		return r.Export(ctx, scope, asOf, lenient)
 	} else if err != nil {
 		return nil, err

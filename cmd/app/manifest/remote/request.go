@@ -68,10 +68,11 @@ func topicName[Result interface{ GetName() string }](r Result) string {
 }
 
 func (q request) send(ctx context.Context, steps []*plan.Step) (results, error) {
-	switch steps[0].Action {
+	switch steps[0].Action { //nolint:exhaustive // sendTopics has the others
 	case plan.Configure:
 		resp, err := q.to.AlterConfigs(ctx, &v1.AlterConfigsRequest{
-			Context: q.context("AlterConfigs"), ValidateOnly: q.dryRun, Resources: items[*v1.AlterConfigsResource](steps),
+			Context: q.context("AlterConfigs"), ValidateOnly: q.dryRun,
+			Resources: items[*v1.AlterConfigsResource](steps),
 		})
 		return byName(resp.GetResources(), func(r *v1.AlterConfigsResult) string {
 			return fsm.ConfigResource{Type: metadatav1.ConfigResourceType(r.GetType()), Name: r.GetName()}.String()
@@ -86,7 +87,8 @@ func (q request) send(ctx context.Context, steps []*plan.Step) (results, error) 
 		}), err
 	case plan.AddAllow, plan.AddDeny:
 		resp, err := q.to.CreateAcls(ctx, &v1.CreateAclsRequest{
-			Context: q.context("CreateAcls"), ValidateOnly: q.dryRun, Entries: items[*metadatav1.AccessControlEntry](steps),
+			Context: q.context("CreateAcls"), ValidateOnly: q.dryRun,
+			Entries: items[*metadatav1.AccessControlEntry](steps),
 		})
 		return inOrder(steps, resp.GetResults()), err
 	case plan.RemoveAllow, plan.RemoveDeny:
@@ -96,7 +98,8 @@ func (q request) send(ctx context.Context, steps []*plan.Step) (results, error) 
 		return inOrder(steps, resp.GetResults()), err
 	case plan.SetPassword:
 		resp, err := q.to.AlterScramCredentials(ctx, &v1.AlterScramCredentialsRequest{
-			Context: q.context("AlterUserScramCredentials"), ValidateOnly: q.dryRun, Upsertions: items[*v1.ScramUpsertion](steps),
+			Context:      q.context("AlterUserScramCredentials"),
+			ValidateOnly: q.dryRun, Upsertions: items[*v1.ScramUpsertion](steps),
 		})
 		return inOrder(steps, resp.GetResults()), err
 	default:
@@ -105,7 +108,7 @@ func (q request) send(ctx context.Context, steps []*plan.Step) (results, error) 
 }
 
 func (q request) sendTopics(ctx context.Context, steps []*plan.Step) (results, error) {
-	switch steps[0].Action {
+	switch steps[0].Action { //nolint:exhaustive // send has the others
 	case plan.Create:
 		resp, err := q.to.CreateTopics(ctx, &v1.CreateTopicsRequest{
 			Context: q.context("CreateTopics"), ValidateOnly: q.dryRun, Topics: items[*v1.CreatableTopic](steps),
@@ -118,9 +121,12 @@ func (q request) sendTopics(ctx context.Context, steps []*plan.Step) (results, e
 		return byName(resp.GetTopics(), topicName), err
 	case plan.Move:
 		resp, err := q.to.AlterReassignments(ctx, &v1.AlterReassignmentsRequest{
-			Context: q.context("AlterPartitionReassignments"), ValidateOnly: q.dryRun, Partitions: items[*v1.Reassignment](steps),
+			Context:      q.context("AlterPartitionReassignments"),
+			ValidateOnly: q.dryRun, Partitions: items[*v1.Reassignment](steps),
 		})
-		return byName(resp.GetPartitions(), func(r *v1.ReassignmentResult) string { return fsm.TopicResource(r.GetTopic()).String() }), err
+		return byName(resp.GetPartitions(), func(r *v1.ReassignmentResult) string {
+			return fsm.TopicResource(r.GetTopic()).String()
+		}), err
 	default: // by id, so that a topic which has taken the name since the plan stays
 		topics := items[*v1.DeletableTopic](steps)
 		resp, err := q.to.DeleteTopics(ctx,

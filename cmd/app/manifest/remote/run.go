@@ -29,7 +29,7 @@ const (
 	// batchCost limits a request to about this many metadata records. The controller accepts 10,000, but a smaller
 	// request delays its other work less.
 	batchCost = 2000
-	// A step that controller_mutation_rate rejects is sent again after throttlePause, at most throttledMax times in a row.
+	// A step that controller_mutation_rate rejects is sent again after throttlePause, at most throttledMax times.
 	throttlePause, throttledMax = time.Second, 600
 )
 
@@ -47,7 +47,8 @@ func failure(rejected []rejection, outcome string) error {
 	if more := len(rejected) - 1; more > 0 {
 		outcome = fmt.Sprintf("%d more steps are refused; %s", more, outcome)
 	}
-	return exit.Failed(advice.ForCode(first.err.GetCode()), "%s%s: %s; %s", placeOf(first.step), first.step.Name, first.err.GetMessage(), outcome)
+	return exit.Failed(advice.ForCode(first.err.GetCode()), "%s%s: %s; %s",
+		placeOf(first.step), first.step.Name, first.err.GetMessage(), outcome)
 }
 
 // Run sends the steps in order, and stops at the first failure.
@@ -139,12 +140,11 @@ func batches(steps []*plan.Step) (all [][]*plan.Step) {
 
 // costOf estimates the records of a step, or the controller's work for it.
 func costOf(s *plan.Step) int {
-	switch s.Action {
-	case plan.Undelete, plan.SetPassword: // a request has one topic, and names a user only once
-		return batchCost
-	case plan.RemoveAllow, plan.RemoveDeny: // the controller compares each filter with every ACL
-		return batchCost / 100
-	default:
+	if s.Action == plan.Undelete || s.Action == plan.SetPassword {
+		return batchCost // a request has one topic, and names a user only once
+	}
+	if s.Action == plan.RemoveAllow || s.Action == plan.RemoveDeny {
+		return batchCost / 100 // the controller compares each filter with every ACL
 	}
 	cost := len(s.Changes)
 	for _, item := range s.Items {
@@ -207,14 +207,12 @@ func (r *Remote) sendUndelete(ctx context.Context, s *plan.Step, dryRun bool) er
 
 // brokerRight returns the right for an action that Kafka's protocol cannot validate, and 0 for the others.
 func brokerRight(a plan.Action) authorizer.Operation {
-	switch a {
-	case plan.Create, plan.Configure, plan.Grow, plan.SetQuota:
+	if slices.Contains([]plan.Action{plan.Create, plan.Configure, plan.Grow, plan.SetQuota}, a) {
 		return 0
-	case plan.Delete:
+	} else if a == plan.Delete {
 		return authorizer.Delete
-	default:
-		return authorizer.Alter
 	}
+	return authorizer.Alter
 }
 
 // checkRight stands in for a dry run.
