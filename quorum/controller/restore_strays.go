@@ -20,6 +20,8 @@ type strayTopic struct {
 	numPartitions     int32
 	replicationFactor int32
 	configs           []*controllerv1.StrayConfig
+	// lastFactor is the replication factor of that replica's partition.
+	lastFactor int32
 	// namedSince is the time at which that replica became a stray, in milliseconds.
 	namedSince int64
 	// replicas is sorted by partition, then broker.
@@ -85,6 +87,7 @@ func (t *strayTopic) add(broker int32, h replicaLog) {
 	t.replicationFactor = max(t.replicationFactor, h.stray.GetReplicationFactor())
 	if h.stray.GetTopicName() != "" && h.stray.GetSinceMs() > t.namedSince {
 		t.name, t.configs, t.namedSince = h.stray.GetTopicName(), h.stray.GetConfigs(), h.stray.GetSinceMs()
+		t.lastFactor = h.stray.GetReplicationFactor()
 	}
 }
 

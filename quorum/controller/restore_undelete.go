@@ -40,10 +40,10 @@ func UndeleteTopic(img *fsm.Image, env *Env, req *controllerv1.UndeleteTopicRequ
 	if refused != nil {
 		return Decision[*controllerv1.UndeleteTopicResponse]{Refused: refused}
 	}
-	if req.GetReplicationFactor() > 0 {
-		t.replicationFactor = req.GetReplicationFactor()
-	}
 	u := newUndeletion(img, env, t)
+	if req.GetReplicationFactor() > 0 { // the reply lets the caller see whether that is fewer than at the deletion
+		t.replicationFactor, u.reply.ReplicationFactor = req.GetReplicationFactor(), t.lastFactor
+	}
 	u.changes = req.GetConfigChanges()
 	if refused := u.decide(); refused != nil {
 		return Decision[*controllerv1.UndeleteTopicResponse]{Refused: refused}
@@ -237,7 +237,8 @@ func (u *undeletion) configs() *controllerv1.Error {
 	}
 	for _, key := range slices.Sorted(maps.Keys(was)) {
 		if topicconfig.Validate(key, was[key]) != nil {
-			if delete(was, key); len(u.reply.GetDroppedConfigs()) < maxListed {
+			delete(was, key)
+			if len(u.reply.GetDroppedConfigs()) < maxListed {
 				u.reply.DroppedConfigs = append(u.reply.DroppedConfigs, key)
 			}
 		}

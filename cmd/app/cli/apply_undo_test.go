@@ -208,6 +208,24 @@ func TestAnUndeletedTopicNeverHasTheRetentionThatItWasDeletedWith(t *testing.T) 
 	})
 }
 
+func TestAnUndoAsksBeforeItUndeletesFewerReplicas(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := newManaged(t, 1, false)
+		m.CreateTopic("raised", 1, 1, nil)
+		m.CreateTopic("lowered", 1, 3, nil)
+		m.apply("topics: [{name: lowered, replication_factor: 1}]", "--yes", exit.CodeOK)
+		time.Sleep(10 * time.Second) // the move ends
+		moment := fmt.Sprint(m.Image().AppliedOffset())
+		m.apply("topics: [{name: raised, replication_factor: 3}]", "", exit.CodeOK)
+		time.Sleep(10 * time.Second)
+		m.byHand("topic delete raised lowered --yes")
+		m.refuses(m.admin.output(t, "export --prefix raised --as-of "+moment), "", exit.CodeFailed,
+			"undelete topic raised replication_factor: 3 -> 1 needs a confirmation")
+		m.apply(m.admin.output(t, "export --prefix lowered --as-of "+moment), "", exit.CodeOK, "undelete topic lowered")
+	})
+}
+
 // interrupted plans a file and runs it. It calls stop before each request but the first.
 func (m *managed) interrupted(ctx context.Context, file string, stop func()) (*plan.Plan, error) {
 	m.t.Helper()

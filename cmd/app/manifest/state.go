@@ -30,7 +30,9 @@ type LiveTopic struct {
 	ID       fsm.UUID
 	Internal bool
 	// Deleted means that the topic does not exist, and that an undelete would give it this state.
-	Deleted    bool
+	Deleted bool
+	// LastFactor is the replication factor at the deletion.
+	LastFactor int32
 	Partitions []Partition
 }
 

@@ -82,9 +82,10 @@ type Step struct {
 
 // Confirms reports whether a confirmation of s also holds for a step of a later plan. Salts and new replicas may
 // differ. Producers go on writing, so the records at risk may grow, but not to more than twice as many.
+// A known number must not become unknown.
 func (s *Step) Confirms(other *Step) bool {
 	grown := func(a, b *Loss) bool {
-		return a != nil && b != nil && a.RecordsMax != nil && b.RecordsMax != nil && *b.RecordsMax > 2**a.RecordsMax
+		return a != nil && b != nil && a.RecordsMax != nil && (b.RecordsMax == nil || *b.RecordsMax > 2**a.RecordsMax)
 	}
 	same := func(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
 	return s.StepID == other.StepID && (s.Action != Delete || proto.Equal(s.Items[0], other.Items[0])) &&

@@ -221,6 +221,11 @@ func TestAConfirmationEndsWhenMuchMoreIsAtRisk(t *testing.T) {
 	if !slices.Equal(got, []bool{true, false, false, false}) {
 		t.Errorf("got %v", got)
 	}
+	unknown := step(1, 0)
+	unknown.Changes[0].Loss.RecordsMax = nil
+	if step(1, 0).Confirms(unknown) || !unknown.Confirms(step(1, 10)) {
+		t.Error("an unknown number must count as larger than any other")
+	}
 }
 
 func TestACallerKeepsItsOwnAccess(t *testing.T) {

@@ -95,7 +95,14 @@ func (b *builder) undelete(r fsm.ConfigResource, want manifest.Topic, live manif
 		s.Changes = append(s.Changes, b.configChanges(r, b.have.Configs[r])...)
 	}
 	changes, after := b.applyChanges(r, s.Changes[1:])
-	if item.ConfigChanges = changes; !b.add(s, item) || !live.Deleted {
+	item.ConfigChanges = changes
+	if want.ReplicationFactor > 0 && want.ReplicationFactor < live.LastFactor {
+		s.Changes = append(s.Changes, &Change{
+			Key: KeyReplicationFactor, Old: new(fmt.Sprint(live.LastFactor)), New: new(fmt.Sprint(want.ReplicationFactor)),
+			Risk: "fewer replicas survive fewer failures",
+		})
+	}
+	if !b.add(s, item) || !live.Deleted {
 		return
 	}
 	b.after[r] = after

@@ -132,7 +132,7 @@ func (r *Remote) tryUndeletes(ctx context.Context, m *manifest.Manifest, refused
 				Next:   fmt.Sprintf("`skiff topic undelete --id %s` recovers the others, and starts those empty", want.ID),
 			}
 		default:
-			r.addUndeleted(resource, want.ID, resp.GetDryRun())
+			r.addUndeleted(resource, want.ID, resp)
 		}
 	}
 	return nil
@@ -180,9 +180,10 @@ func isRefusal(err error) bool {
 	}, client.CodeOf(err))
 }
 
-func (r *Remote) addUndeleted(resource fsm.ConfigResource, id fsm.UUID, dryRun *controllerv1.DryRun) {
-	live, configs := manifest.LiveTopic{ID: id, Deleted: true}, map[string]string{}
-	for _, record := range dryRun.GetRecords() {
+func (r *Remote) addUndeleted(resource fsm.ConfigResource, id fsm.UUID, resp *controllerv1.UndeleteTopicResponse) {
+	live := manifest.LiveTopic{ID: id, Deleted: true, LastFactor: resp.GetReplicationFactor()}
+	configs := map[string]string{}
+	for _, record := range resp.GetDryRun().GetRecords() {
 		if c := record.GetConfig(); c != nil {
 			configs[c.GetKey()] = strings.TrimSpace(c.GetValue())
 		} else if p := record.GetPartition(); p != nil {
