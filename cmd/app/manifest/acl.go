@@ -97,27 +97,33 @@ func (p *parser) acl(n *yaml.Node) {
 
 // aclNodes writes one line for each principal, resource and host.
 func aclNodes(sorted []fsm.ACL) (nodes []*yaml.Node) {
-	var last fsm.ACL
-	var entry, ops *yaml.Node
+	var lines []fsm.ACL
+	allowed, denied := map[fsm.ACL][]string{}, map[fsm.ACL][]string{}
 	for _, a := range sorted {
-		last.Operation = a.Operation
-		sameList := last == a
-		if last.Permission = a.Permission; last != a {
-			entry = flow(mapping("principal", a.Principal))
-			add(entry, resourceKeys[a.ResourceType-int32(authorizer.TypeTopic)], a.ResourceName)
-			if a.PatternType == Prefixed {
-				add(entry, "pattern", "prefixed")
-			}
-			if a.Host != "*" {
-				add(entry, "host", a.Host)
-			}
-			nodes = append(nodes, entry)
+		line, word := a, operations[a.Operation-int32(authorizer.All)]
+		line.Operation, line.Permission = 0, 0
+		lines = append(lines, line)
+		if a.Permission == Allow {
+			allowed[line] = append(allowed[line], word)
+		} else {
+			denied[line] = append(denied[line], word)
 		}
-		if !sameList {
-			ops = sequence(nil)
-			add(entry, map[int32]string{Allow: "allow", Deny: "deny"}[a.Permission], ops)
+	}
+	for _, a := range slices.Compact(lines) {
+		n := mapping("principal", a.Principal, resourceKeys[a.ResourceType-int32(authorizer.TypeTopic)], a.ResourceName)
+		if a.PatternType == Prefixed {
+			add(n, "pattern", "prefixed")
 		}
-		ops.Content, last = append(ops.Content, nodeOf(operations[a.Operation-int32(authorizer.All)])), a
+		if a.Host != "*" {
+			add(n, "host", a.Host)
+		}
+		if allowed[a] != nil {
+			add(n, "allow", sequence(allowed[a]))
+		}
+		if denied[a] != nil {
+			add(n, "deny", sequence(denied[a]))
+		}
+		nodes = append(nodes, flow(n))
 	}
 	return nodes
 }

@@ -2,6 +2,7 @@ package manifest
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -29,21 +30,31 @@ func Load(paths []string, stdin io.Reader) (*Manifest, error) {
 	p := &parser{m: newManifest(), bytesLeft: inputBytesMax, nodesLeft: nodesMax}
 	p.m.OnlyUndo = true
 	for _, path := range paths {
-		files, err := []string{path}, error(nil)
-		if info, _ := os.Stat(path); path != "-" && info != nil && info.IsDir() {
-			if files, err = filesBelow(path, depthMax); err == nil && len(files) == 0 {
-				err = fmt.Errorf("%s has no file that ends in .yaml or .yml", path)
-			}
-		}
-		for i := 0; i < len(files) && err == nil; i++ {
-			err = p.open(files[i], stdin)
-		}
-		if err != nil {
+		if err := p.load(path, stdin); err != nil {
 			return nil, exit.Usage("correct the input; nothing was changed (docs/operate/metadata-as-code.md has the format)",
 				"%w", err)
 		}
 	}
 	return p.m, nil
+}
+
+func (p *parser) load(path string, stdin io.Reader) error {
+	if info, err := os.Stat(path); path == "-" || err != nil || !info.IsDir() {
+		return p.open(path, stdin)
+	}
+	files, err := filesBelow(path, depthMax)
+	if err != nil {
+		return err
+	}
+	if len(files) == 0 {
+		return fmt.Errorf("%s has no file that ends in .yaml or .yml", path)
+	}
+	for _, file := range files {
+		if err := p.open(file, nil); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // filesBelow skips hidden names, such as .git and the ..data of a mounted ConfigMap. It follows links, because --prune
@@ -99,15 +110,16 @@ const (
 	lastLine  = "# End of the export."
 )
 
-// syntaxError matches the start of the YAML library's errors.
-var syntaxError = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
+// syntaxError splits an error of the YAML library into its line and its message. It matches any text.
+var syntaxError = regexp.MustCompile(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)`)
 
 func (p *parser) read(r io.Reader) error {
 	data, err := io.ReadAll(io.LimitReader(r, p.bytesLeft+1))
 	if err != nil {
 		return fmt.Errorf("read %s: %w", p.file, err)
 	}
-	if p.bytesLeft -= int64(len(data)); p.bytesLeft < 0 {
+	p.bytesLeft -= int64(len(data))
+	if p.bytesLeft < 0 {
 		return fmt.Errorf("%s: the input is larger than %d MiB", p.file, inputBytesMax>>20)
 	}
 	if !utf8.Valid(data) {
@@ -127,8 +139,8 @@ func (p *parser) read(r io.Reader) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			place := strings.Replace(syntaxError.ReplaceAllString(err.Error(), ":$1: "), "::", ":1:", 1)
-			return fmt.Errorf("%s%s", p.file, place)
+			parts := syntaxError.FindStringSubmatch(err.Error())
+			return fmt.Errorf("%s:%s: %s", p.file, cmp.Or(parts[1], "1"), parts[2])
 		case document.Content[0].Tag != "!!null":
 			p.document(document.Content[0])
 			documents++

@@ -2,7 +2,6 @@ package manifest
 
 import (
 	"fmt"
-	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,7 +45,8 @@ func (p *parser) claim(n *yaml.Node, object fmt.Stringer) {
 	if first, twice := p.m.At[object]; twice {
 		p.fail(n, "%s is listed twice, first at %s", object, first)
 	}
-	if p.m.At[object] = p.at(n); p.scoped != nil && !p.scoped.Covers(object) {
+	p.m.At[object] = p.at(n)
+	if p.scoped != nil && !p.scoped.Covers(object) {
 		p.m.Outside = append(p.m.Outside, fmt.Sprint(p.at(n), ": ", object))
 	}
 }
@@ -58,11 +58,13 @@ func (p *parser) content(n *yaml.Node, kind yaml.Kind, expected string) []*yaml.
 		return nil
 	}
 	target := resolve(n)
-	if p.nodesLeft -= len(target.Content); p.nodesLeft < 0 {
+	p.nodesLeft -= len(target.Content)
+	switch {
+	case p.nodesLeft < 0:
 		p.fail(n, "the input has more than %d keys and list items", nodesMax)
-	} else if target.Kind != kind {
+	case target.Kind != kind:
 		p.fail(n, "expected %s", expected)
-	} else {
+	default:
 		return target.Content
 	}
 	return nil
@@ -79,40 +81,46 @@ func (p *parser) list(n *yaml.Node) []*yaml.Node {
 	return p.content(n, yaml.SequenceNode, "a list; write [] for an empty one")
 }
 
-// pairs yields the keys and values of a mapping. It supports one level of YAML's merge key, as in `<<: *defaults`.
-func (p *parser) pairs(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
+// pair is one key of a mapping, with its value.
+type pair struct{ key, value *yaml.Node }
+
+// pairs returns the content of a mapping. It supports one level of YAML's merge key, as in `<<: *defaults`.
+func (p *parser) pairs(n *yaml.Node) (all []pair) {
 	const expected = "lines of the form key: value; write {} for none"
-	return func(yield func(key, value *yaml.Node) bool) {
-		lines, merged := map[string]int{}, []*yaml.Node(nil)
-		for pair := range slices.Chunk(p.content(n, yaml.MappingNode, expected), 2) {
-			key := p.scalar(pair[0])
-			if first, twice := lines[key]; twice {
-				p.fail(pair[0], "the key %.60q appears twice, first on line %d", key, first)
-			}
-			if lines[key] = pair[0].Line; pair[0].Tag == "!!merge" {
-				merged = p.content(pair[1], yaml.MappingNode, expected)
-			} else if !yield(pair[0], pair[1]) {
-				return
-			}
+	var merged []*yaml.Node
+	lines := map[string]int{}
+	for nodes := range slices.Chunk(p.content(n, yaml.MappingNode, expected), 2) {
+		key, value := nodes[0], nodes[1]
+		if first, twice := lines[p.scalar(key)]; twice {
+			p.fail(key, "the key %.60q appears twice, first on line %d", p.scalar(key), first)
 		}
-		for pair := range slices.Chunk(merged, 2) {
-			if pair[0].Tag == "!!merge" {
-				p.fail(pair[0], "this mapping is merged into another, so it cannot have the key << itself")
-			}
-			if _, replaced := lines[p.scalar(pair[0])]; !replaced && !yield(pair[0], pair[1]) {
-				return
-			}
+		lines[p.scalar(key)] = key.Line
+		if key.Tag == "!!merge" {
+			merged = p.content(value, yaml.MappingNode, expected)
+		} else {
+			all = append(all, pair{key, value})
 		}
 	}
+	for nodes := range slices.Chunk(merged, 2) {
+		key, value := nodes[0], nodes[1]
+		if key.Tag == "!!merge" {
+			p.fail(key, "this mapping is merged into another, so it cannot have the key << itself")
+		}
+		if _, replaced := lines[p.scalar(key)]; !replaced {
+			all = append(all, pair{key, value})
+		}
+	}
+	return all
 }
 
 func (p *parser) fields(n *yaml.Node, known ...string) entry {
 	e := entry{n, map[string]*yaml.Node{}}
-	for key, value := range p.pairs(n) {
-		if !slices.Contains(known, p.scalar(key)) {
-			p.fail(key, "unknown key %.60q; expected one of %s", p.scalar(key), join(known))
+	for _, field := range p.pairs(n) {
+		name := p.scalar(field.key)
+		if !slices.Contains(known, name) {
+			p.fail(field.key, "unknown key %.60q; expected one of %s", name, join(known))
 		}
-		e.values[p.scalar(key)] = value
+		e.values[name] = field.value
 	}
 	return e
 }

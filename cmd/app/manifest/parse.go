@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"maps"
 	"math"
 	"path/filepath"
 	"slices"
@@ -18,7 +19,7 @@ const defaultName = "<default>"
 
 var (
 	// quotaKeys maps the keys of a quota's entry to Kafka's entity types.
-	quotaKeys = [][2]string{{"user", "user"}, {"client_id", "client-id"}, {"ip", "ip"}}
+	quotaKeys = map[string]string{"user": "user", "client_id": "client-id", "ip": "ip"}
 	limitKeys = []string{
 		fsm.ProducerByteRate, fsm.ConsumerByteRate, fsm.RequestPercentage, fsm.ControllerMutationRate,
 		fsm.ConnectionCreationRate,
@@ -27,13 +28,10 @@ var (
 )
 
 func (p *parser) document(n *yaml.Node) {
-	keys := []string{"scope", "as_of"}
-	for _, k := range AllKinds {
-		keys = append(keys, string(k))
-	}
-	doc := p.fields(n, keys...)
-	if p.scoped, p.undo = nil, doc.values["as_of"] != nil; p.undo {
-		p.m.AsOf = new(p.number(doc, "as_of", 0, math.MaxInt64))
+	doc := p.fields(n, append([]string{"scope", "as_of"}, AllKinds...)...)
+	p.scoped, p.undo = nil, false
+	if doc.values["as_of"] != nil {
+		p.m.AsOf, p.undo = new(p.number(doc, "as_of", 0, math.MaxInt64)), true
 	}
 	if doc.values["scope"] != nil {
 		p.scope(doc)
@@ -46,11 +44,12 @@ func (p *parser) document(n *yaml.Node) {
 	}
 	sections := 0
 	for _, k := range AllKinds {
-		section := doc.values[string(k)]
+		section := doc.values[k]
 		if section == nil {
 			continue
 		}
-		if sections++; !slices.Contains(p.m.Kinds, k) {
+		sections++
+		if !slices.Contains(p.m.Kinds, k) {
 			p.m.Kinds = append(p.m.Kinds, k)
 		}
 		if k == Cluster && (section.Kind != yaml.SequenceNode || len(section.Content) > 0) {
@@ -81,7 +80,7 @@ func (p *parser) scope(doc entry) {
 		p.fail(e.node, "%v", err)
 	}
 	for _, k := range s.Kinds {
-		if doc.values[string(k)] == nil {
+		if doc.values[k] == nil {
 			p.fail(e.node, "the scope has the kind %s, but the file has no such section; write `%[1]s: []` if there are none", k)
 		}
 	}
@@ -91,10 +90,10 @@ func (p *parser) scope(doc entry) {
 func (p *parser) configs(e entry, r fsm.ConfigResource) {
 	p.claim(e.node, r)
 	configs := map[string]string{}
-	for key, value := range p.pairs(e.values["configs"]) {
-		name, text := p.scalar(key), p.value(value)
+	for _, config := range p.pairs(e.values["configs"]) {
+		name, text := p.scalar(config.key), p.value(config.value)
 		if err := CheckConfig(r, name, text); err != nil {
-			p.fail(key, "%s: %v", r, err)
+			p.fail(config.key, "%s: %v", r, err)
 		}
 		configs[name] = text
 	}
@@ -161,13 +160,13 @@ func (p *parser) user(n *yaml.Node) {
 func (p *parser) quota(n *yaml.Node) {
 	e := p.fields(n, "user", "client_id", "ip", "limits")
 	var parts []*metadatav1.QuotaEntity
-	for _, key := range quotaKeys {
-		switch name := p.text(e, key[0]); name {
+	for _, key := range slices.Sorted(maps.Keys(quotaKeys)) {
+		switch name := p.text(e, key); name {
 		case "":
 		case defaultName:
-			parts = append(parts, &metadatav1.QuotaEntity{Type: key[1]})
+			parts = append(parts, &metadatav1.QuotaEntity{Type: quotaKeys[key]})
 		default:
-			parts = append(parts, &metadatav1.QuotaEntity{Type: key[1], Name: &name})
+			parts = append(parts, &metadatav1.QuotaEntity{Type: quotaKeys[key], Name: &name})
 		}
 	}
 	entity, err := fsm.QuotaEntityFromProto(parts)
@@ -177,7 +176,8 @@ func (p *parser) quota(n *yaml.Node) {
 	limits, listed := map[string]float64{}, p.fields(e.values["limits"], limitKeys...)
 	for _, key := range limitKeys {
 		if text := p.text(listed, key); text != "" {
-			if limits[key], err = strconv.ParseFloat(text, 64); err != nil || !(limits[key] > 0) {
+			limits[key], err = strconv.ParseFloat(text, 64)
+			if err != nil || !(limits[key] > 0) { // also for NaN
 				p.fail(listed.values[key], "%s is %.60q; expected a number above 0", key, text)
 			}
 		}

@@ -28,8 +28,8 @@ func Schema() ([]byte, error) {
 		acl[key] = text("The name of the resource. The cluster has the name kafka-cluster.")
 	}
 	quota, limits := schema{}, schema{}
-	for _, key := range quotaKeys {
-		quota[key[0]] = text("A name, or " + defaultName + ".")
+	for key := range quotaKeys {
+		quota[key] = text("A name, or " + defaultName + ".")
 	}
 	for _, key := range limitKeys {
 		limits[key] = schema{"type": []string{"number", "string"}, "exclusiveMinimum": 0}

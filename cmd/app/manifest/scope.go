@@ -10,7 +10,7 @@ import (
 )
 
 // Kind is a section of the file.
-type Kind string
+type Kind = string
 
 // The kinds.
 const (
@@ -49,13 +49,14 @@ type Scope struct {
 // NewScope checks the names of kinds, and sorts them. Without any, it selects all kinds that the prefix allows.
 func NewScope(kinds []string, prefix string) (Scope, error) {
 	s := Scope{Prefix: prefix}
-	for _, name := range kinds {
-		if !slices.Contains(AllKinds, Kind(name)) {
-			return s, fmt.Errorf("%.60q is not a kind; expected one of %s", name, join(AllKinds))
+	for _, k := range kinds {
+		if !slices.Contains(AllKinds, k) {
+			return s, fmt.Errorf("%.60q is not a kind; expected one of %s", k, join(AllKinds))
 		}
 	}
 	for _, k := range AllKinds {
-		named, possible := slices.Contains(kinds, string(k)), prefix == "" || k != Cluster && k != Brokers
+		named := slices.Contains(kinds, k)
+		possible := prefix == "" || k != Cluster && k != Brokers
 		if named && !possible {
 			return s, fmt.Errorf("a scope with a prefix cannot have the kind %s, because that belongs to all teams", k)
 		}
@@ -88,10 +89,4 @@ func (s Scope) Covers(object fmt.Stringer) bool {
 	return false
 }
 
-func join[S ~string](words []S) string {
-	var b strings.Builder
-	for _, w := range words {
-		b.WriteString(", " + string(w))
-	}
-	return strings.TrimPrefix(b.String(), ", ")
-}
+func join(words []string) string { return strings.Join(words, ", ") }

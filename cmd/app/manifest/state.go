@@ -70,7 +70,8 @@ func (s *State) Manages(r fsm.ConfigResource) bool {
 func (t LiveTopic) Factors() (least, most int32) {
 	for i, p := range t.Partitions {
 		n := int32(len(p.Replicas))
-		if most = max(most, n); i == 0 || n < least {
+		most = max(most, n)
+		if i == 0 || n < least {
 			least = n
 		}
 	}
@@ -88,23 +89,29 @@ func (s *State) Export(scope Scope, asOf *int64) *Manifest {
 		}
 	}
 	for a := range s.ACLs {
-		if why := whyInvalid(a); scope.Covers(a) && why != "" {
+		switch why := whyInvalid(a); {
+		case !scope.Covers(a):
+		case why != "":
 			m.Omitted = append(m.Omitted, fmt.Sprintf("the ACL %q: %s", a, why))
-		} else if scope.Covers(a) {
+		default:
 			m.ACLs[a] = true
 		}
 	}
 	for entity, limits := range s.Quotas {
-		if scope.Covers(entity) && !Listable(entity) {
+		switch {
+		case !scope.Covers(entity):
+		case !Listable(entity):
 			m.Omitted = append(m.Omitted, fmt.Sprintf("the quota of %s: a file cannot have the name %s", entity, defaultName))
-		} else if scope.Covers(entity) {
+		default:
 			m.Quotas[entity] = limits
 		}
 	}
-	for name, has := range s.Users {
-		if scope.Covers(name) && len(has) == 1 {
-			m.Users[name] = User{Mechanism: slices.Collect(maps.Keys(has))[0]}
-		} else if scope.Covers(name) {
+	for name, credentials := range s.Users {
+		switch {
+		case !scope.Covers(name):
+		case len(credentials) == 1:
+			m.Users[name] = User{Mechanism: slices.Collect(maps.Keys(credentials))[0]}
+		default:
 			m.Users[name] = User{}
 		}
 	}

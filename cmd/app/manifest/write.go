@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -18,20 +19,16 @@ import (
 
 // Marshal returns the file of a manifest from [State.Export]. Equal manifests give equal bytes.
 func (m *Manifest) Marshal() ([]byte, error) {
-	scope := mapping("kinds", flow(sequence(nil)))
+	scope := mapping("kinds", flow(sequence(m.Kinds)), "prefix", m.Scopes[0].Prefix)
 	doc := mapping("scope", scope)
-	if m.Scopes[0].Prefix != "" {
-		add(scope, "prefix", m.Scopes[0].Prefix)
-	}
 	if m.AsOf != nil {
-		add(doc, "as_of", literal(fmt.Sprint(*m.AsOf)))
+		add(doc, "as_of", *m.AsOf)
 	}
 	for _, k := range m.Kinds {
-		scope.Content[1].Content = append(scope.Content[1].Content, nodeOf(string(k)))
 		if nodes := m.section(k); k == Cluster && len(nodes) == 1 {
-			add(doc, string(k), nodes[0])
+			add(doc, k, nodes[0])
 		} else {
-			add(doc, string(k), sequence(nodes))
+			add(doc, k, sequence(nodes))
 		}
 	}
 	var text, file bytes.Buffer
@@ -54,15 +51,13 @@ func (m *Manifest) section(k Kind) (nodes []*yaml.Node) {
 	case ACLs:
 		return aclNodes(slices.SortedFunc(maps.Keys(m.ACLs), CompareACLs))
 	case Quotas:
-		for _, entity := range slices.SortedFunc(maps.Keys(m.Quotas), CompareEntities) {
-			nodes = append(nodes, quotaNode(entity, m.Quotas[entity]))
+		for _, e := range slices.SortedFunc(maps.Keys(m.Quotas), CompareEntities) {
+			nodes = append(nodes, mapping("user", nameOf(e.User), "client_id", nameOf(e.ClientID), "ip", nameOf(e.IP),
+				"limits", valuesNode(FormatLimits(m.Quotas[e]))))
 		}
 	case Users:
 		for _, name := range slices.Sorted(maps.Keys(m.Users)) {
-			nodes = append(nodes, mapping("name", string(name)))
-			if only := m.Users[name].Mechanism; only != 0 {
-				add(nodes[len(nodes)-1], "mechanism", only.String())
-			}
+			nodes = append(nodes, mapping("name", string(name), "mechanism", m.Users[name].Mechanism))
 		}
 	case Cluster, Brokers, Topics, Groups:
 		for _, r := range slices.SortedFunc(maps.Keys(m.Configs), CompareResources) {
@@ -92,45 +87,45 @@ func CompareEntities(a, b fsm.QuotaEntity) int {
 }
 
 func (m *Manifest) resourceNode(r fsm.ConfigResource) *yaml.Node {
-	n := &yaml.Node{Kind: yaml.MappingNode}
-	if k := KindOf(r); k == Brokers {
-		add(n, "id", literal(r.Name))
-	} else if k != Cluster {
-		add(n, "name", r.Name)
+	configs := valuesNode(m.Configs[r])
+	if KindOf(r) == Brokers {
+		return mapping("id", literal(r.Name), "configs", configs)
 	}
-	if t := m.Topics[r.Name]; KindOf(r) == Topics {
-		if !t.ID.IsZero() {
-			add(n, "id", t.ID.String())
-		}
-		add(n, "partitions", literal(fmt.Sprint(t.Partitions)))
-		add(n, "replication_factor", literal(fmt.Sprint(t.ReplicationFactor)))
+	var t Topic
+	if KindOf(r) == Topics {
+		t = m.Topics[r.Name]
 	}
-	if len(m.Configs[r]) > 0 {
-		configs := &yaml.Node{Kind: yaml.MappingNode}
-		for _, key := range slices.Sorted(maps.Keys(m.Configs[r])) {
-			add(configs, key, literal(m.Configs[r][key]))
-		}
-		add(n, "configs", configs)
-	}
-	return n
+	return mapping("name", r.Name, "id", t.ID, "partitions", t.Partitions, "replication_factor", t.ReplicationFactor,
+		"configs", configs)
 }
 
-func quotaNode(e fsm.QuotaEntity, values map[string]float64) *yaml.Node {
-	n, limits := &yaml.Node{Kind: yaml.MappingNode}, &yaml.Node{Kind: yaml.MappingNode}
-	for i, part := range []fsm.QuotaPart{e.User, e.ClientID, e.IP} {
-		if part.Given {
-			add(n, quotaKeys[i][0], cmp.Or(part.Name, defaultName))
-		}
+// valuesNode returns nil if there are no values.
+func valuesNode(values map[string]string) *yaml.Node {
+	if len(values) == 0 {
+		return nil
 	}
+	n := mapping()
 	for _, key := range slices.Sorted(maps.Keys(values)) {
-		add(limits, key, literal(FormatLimit(values[key])))
+		add(n, key, literal(values[key]))
 	}
-	add(n, "limits", limits)
 	return n
 }
 
-// FormatLimit formats the value of a quota without an exponent.
-func FormatLimit(value float64) string { return strconv.FormatFloat(value, 'f', -1, 64) }
+func nameOf(part fsm.QuotaPart) string {
+	if part.Given {
+		return cmp.Or(part.Name, defaultName)
+	}
+	return ""
+}
+
+// FormatLimits formats the values of a quota without exponents.
+func FormatLimits(limits map[string]float64) map[string]string {
+	texts := map[string]string{}
+	for key, value := range limits {
+		texts[key] = strconv.FormatFloat(value, 'f', -1, 64)
+	}
+	return texts
+}
 
 // literal is a value that needs no quotes if it is a number or a boolean.
 type literal string
@@ -143,33 +138,46 @@ var (
 	boolean   = regexp.MustCompile(`^(?i:y|n|yes|no|on|off)$`)
 )
 
-// nodeOf converts a string or a literal. It returns a node unchanged.
+// nodeOf returns a node unchanged. Anything but a number or a literal becomes a string.
 func nodeOf(value any) *yaml.Node {
-	if n, ok := value.(*yaml.Node); ok {
-		return n
+	n := &yaml.Node{Kind: yaml.ScalarNode}
+	switch v := value.(type) {
+	case *yaml.Node:
+		return v
+	case int32, int64, literal:
+		n.Value = fmt.Sprint(v)
+		if plainLiteral.MatchString(n.Value) {
+			return n
+		}
 	}
-	n := &yaml.Node{Kind: yaml.ScalarNode, Value: fmt.Sprint(value)}
-	if _, ok := value.(literal); ok && plainLiteral.MatchString(n.Value) {
-		return n
-	}
-	if n.Tag = "!!str"; !plainText.MatchString(n.Value) || boolean.MatchString(n.Value) || n.Value == "<<" {
+	n.Tag, n.Value = "!!str", fmt.Sprint(value)
+	if !plainText.MatchString(n.Value) || boolean.MatchString(n.Value) || n.Value == "<<" {
 		n.Style = yaml.DoubleQuotedStyle // only this style can have the escapes of [output.Escape]
 	}
 	return n
 }
 
-func mapping(key string, value any) *yaml.Node {
+// mapping takes alternating keys and values. It omits the zero values.
+func mapping(pairs ...any) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.MappingNode}
-	add(n, key, value)
+	for pair := range slices.Chunk(pairs, 2) {
+		if !reflect.ValueOf(pair[1]).IsZero() {
+			add(n, pair[0], pair[1])
+		}
+	}
 	return n
 }
 
-func add(mapping *yaml.Node, key string, value any) {
+func add(mapping *yaml.Node, key, value any) {
 	mapping.Content = append(mapping.Content, nodeOf(key), nodeOf(value))
 }
 
-func sequence(items []*yaml.Node) *yaml.Node {
-	return &yaml.Node{Kind: yaml.SequenceNode, Content: items}
+func sequence[T any](items []T) *yaml.Node {
+	n := &yaml.Node{Kind: yaml.SequenceNode}
+	for _, item := range items {
+		n.Content = append(n.Content, nodeOf(item))
+	}
+	return n
 }
 
 // flow puts a node on one line.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -95,7 +96,8 @@ func (a Apply) Run(ctx context.Context, s *session.Session, m *manifest.Manifest
 		progress.Update(output.Task{Name: phase, Done: int64(done), Total: int64(total), Unit: "steps"})
 	}
 	p, err := r.Plan(ctx, m, a.Options)
-	if progress.Clear(); err != nil {
+	progress.Clear()
+	if err != nil {
 		return err
 	}
 	if err := printPlan(a.Stdout, progress, s.Format, p); err != nil {
@@ -112,13 +114,19 @@ func (a Apply) Run(ctx context.Context, s *session.Session, m *manifest.Manifest
 		fmt.Fprintf(progress, "the plan has %s; nothing was changed\n", human.Count(len(p.Steps), "step"))
 		return nil
 	}
-	if p, err = a.confirmed(ctx, r, m, p); err == nil {
-		err = r.Run(ctx, p)
-	}
-	if progress.Clear(); err != nil {
+	p, err = a.confirmed(ctx, r, m, p)
+	if err != nil {
 		return err
 	}
-	fmt.Fprintf(progress, "applied %s%s\n", human.Count(len(p.Steps), "step"), movesNote(p))
+	if err := r.Run(ctx, p); err != nil {
+		return err
+	}
+	progress.Clear()
+	summary := "applied " + human.Count(len(p.Steps), "step")
+	if slices.ContainsFunc(p.Steps, func(s *plan.Step) bool { return s.Action == plan.Move }) {
+		summary += "; `skiff reassign list` shows the moves that still run"
+	}
+	fmt.Fprintln(progress, summary)
 	if len(p.Skipped) > 0 && m.Undo {
 		return unfinished(p.Skipped[0].Next, "the undo is incomplete in %s; the first is %s: %s",
 			human.Count(len(p.Skipped), "place"), p.Skipped[0].Name, p.Skipped[0].Reason)
@@ -128,15 +136,6 @@ func (a Apply) Run(ctx context.Context, s *session.Session, m *manifest.Manifest
 
 func unfinished(fix, format string, args ...any) error {
 	return &exit.Error{Code: exit.CodeUnhealthy, Cause: fmt.Sprintf(format, args...), Fix: fix}
-}
-
-func movesNote(p *plan.Plan) string {
-	for _, s := range p.Steps {
-		if s.Action == plan.Move {
-			return "; `skiff reassign list` shows the moves that still run"
-		}
-	}
-	return ""
 }
 
 func salt(u manifest.User, c *controllerv1.ScramUpsertion) (*controllerv1.ScramUpsertion, error) {

@@ -28,12 +28,19 @@ func (a Apply) confirmed(
 	if len(steps) == 0 || a.Yes {
 		return p, nil
 	}
-	lists := map[int][]string{} // deletions first, then other losses of records
+	var deletions, losses, others []string // the worst come first, because the question may not show all
 	for i, s := range steps {
-		rank := slices.Index([]bool{s.Action == plan.Delete, changes[i].Loss != nil, true}, true)
-		lists[rank] = append(lists[rank], fmt.Sprintf("%s %s: %s", verbOf(s), s.Name, riskText(changes[i])))
+		line := fmt.Sprintf("%s %s: %s", verbOf(s), s.Name, riskText(changes[i]))
+		switch {
+		case s.Action == plan.Delete:
+			deletions = append(deletions, line)
+		case changes[i].Loss != nil:
+			losses = append(losses, line)
+		default:
+			others = append(others, line)
+		}
 	}
-	if err := ask(ctx, slices.Concat(lists[0], lists[1], lists[2])); err != nil {
+	if err := ask(ctx, slices.Concat(deletions, losses, others)); err != nil {
 		return nil, err
 	}
 	again, err := r.Plan(ctx, m, a.Options)

@@ -11,14 +11,10 @@ import (
 )
 
 func (b *builder) serverAndGroupConfigs() {
-	notTopics := func(configs map[fsm.ConfigResource]map[string]string) map[fsm.ConfigResource]map[string]string {
-		configs = maps.Clone(configs)
-		maps.DeleteFunc(configs, func(r fsm.ConfigResource, _ map[string]string) bool {
-			return manifest.KindOf(r) == manifest.Topics
-		})
-		return configs
-	}
-	for _, r := range union(notTopics(b.want.Configs), notTopics(b.have.Configs), manifest.CompareResources) {
+	for _, r := range union(b.want.Configs, b.have.Configs, manifest.CompareResources) {
+		if manifest.KindOf(r) == manifest.Topics {
+			continue
+		}
 		s := b.step(Configure, r, b.configChanges(r, b.have.Configs[r])...)
 		switch _, listed := b.want.Configs[r]; {
 		case len(s.Changes) == 0:
@@ -47,8 +43,8 @@ func (b *builder) configChanges(r fsm.ConfigResource, has map[string]string) []*
 
 func (b *builder) configure(r fsm.ConfigResource, s *Step) {
 	changes, after := b.applyChanges(r, s.Changes)
-	if len(changes) > 0 &&
-		b.add(s, &controllerv1.AlterConfigsResource{Type: int32(r.Type), Name: r.Name, Changes: changes}) {
+	item := &controllerv1.AlterConfigsResource{Type: int32(r.Type), Name: r.Name, Changes: changes}
+	if len(changes) > 0 && b.add(s, item) {
 		b.after[r] = after
 	}
 }
@@ -61,7 +57,8 @@ func (b *builder) applyChanges(
 	maps.Copy(after, b.have.Configs[r])
 	for _, c := range changes {
 		operation := controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE
-		if delete(after, c.Key); c.New != nil {
+		delete(after, c.Key)
+		if c.New != nil {
 			after[c.Key], operation = *c.New, controllerv1.ConfigOperation_CONFIG_OPERATION_SET
 		}
 		items = append(items, &controllerv1.ConfigChange{Key: c.Key, Value: c.New, Operation: operation})
@@ -79,8 +76,9 @@ func (b *builder) groupConfigs() {
 		r, _ := s.Object.(fsm.ConfigResource)
 		guarded := func(c *Change) bool { return guardOf(r, c.Key) != nil }
 		if s.Action == Configure && slices.ContainsFunc(s.Changes, guarded) {
+			steps = append(steps, s)
 			risky := slices.ContainsFunc(s.Changes, func(c *Change) bool { return c.Risk != "" })
-			steps, weaker = append(steps, s), weaker || risky && manifest.KindOf(r) != manifest.Topics
+			weaker = weaker || risky && manifest.KindOf(r) != manifest.Topics
 		}
 	}
 	for _, s := range steps {

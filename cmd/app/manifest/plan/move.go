@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -20,7 +19,7 @@ func (b *builder) move(r fsm.ConfigResource, live manifest.LiveTopic, factor int
 	if least == factor && most == factor {
 		return false
 	}
-	change := &Change{Key: KeyReplicationFactor, Old: new(fmt.Sprint(most)), New: new(fmt.Sprint(factor))}
+	change := factorChange(most, factor)
 	if least < most {
 		change.Old = new(fmt.Sprint(least, " to ", most))
 	}
@@ -32,9 +31,6 @@ func (b *builder) move(r fsm.ConfigResource, live manifest.LiveTopic, factor int
 		b.skip(s, "check again later; changing the replication factor needs Alter on the cluster",
 			"a partition has %d replicas, not %d; it may be moving, which only Describe on the cluster shows", most, factor)
 		return false
-	}
-	if most > factor {
-		change.Risk = "fewer replicas survive fewer failures"
 	}
 	var items []proto.Message
 	for i, p := range live.Partitions {
@@ -54,10 +50,18 @@ func (b *builder) move(r fsm.ConfigResource, live manifest.LiveTopic, factor int
 	return b.add(s, items...)
 }
 
+func factorChange(old, now int32) *Change {
+	c := &Change{Key: KeyReplicationFactor, Old: new(fmt.Sprint(old)), New: new(fmt.Sprint(now))}
+	if now < old {
+		c.Risk = "fewer replicas survive fewer failures"
+	}
+	return c
+}
+
 // resize returns the new replicas of a partition, or fewer if there are too few brokers. It keeps the replicas that are
 // in sync first. Then it prefers unused racks, the preferred leader, and brokers with few replicas.
 func (b *builder) resize(p manifest.Partition, factor int) (chosen []int32) {
-	load, candidates := b.replicasByBroker(), slices.Clone(p.Replicas)
+	candidates := slices.Clone(p.Replicas)
 	if len(p.Replicas) < factor {
 		chosen = slices.Clone(p.Replicas)
 		candidates = slices.DeleteFunc(b.brokerIDs(), func(id int32) bool {
@@ -65,13 +69,13 @@ func (b *builder) resize(p manifest.Partition, factor int) (chosen []int32) {
 		})
 	}
 	for _, id := range p.Replicas {
-		load[id]--
+		b.load[id]--
 	}
 	rank := func(id int32) []int {
 		sameRack := func(other int32) bool { return b.have.Brokers[other].Rack == b.have.Brokers[id].Rack }
 		return []int{
 			oneIf(!slices.Contains(p.ISR, id)), oneIf(slices.ContainsFunc(chosen, sameRack)),
-			oneIf(slices.Index(p.Replicas, id) != 0), load[id], int(id),
+			oneIf(slices.Index(p.Replicas, id) != 0), b.load[id], int(id),
 		}
 	}
 	for len(chosen) < factor && len(candidates) > 0 {
@@ -80,12 +84,10 @@ func (b *builder) resize(p manifest.Partition, factor int) (chosen []int32) {
 		candidates = slices.DeleteFunc(candidates, func(id int32) bool { return id == best })
 	}
 	for _, id := range chosen {
-		load[id]++
+		b.load[id]++
 	}
 	if len(p.Replicas) > factor { // keep the order, which says who leads
-		slices.SortFunc(chosen, func(x, y int32) int {
-			return cmp.Compare(slices.Index(p.Replicas, x), slices.Index(p.Replicas, y))
-		})
+		return slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return !slices.Contains(chosen, id) })
 	}
 	return chosen
 }
@@ -97,16 +99,14 @@ func oneIf(condition bool) int {
 	return 0
 }
 
-func (b *builder) replicasByBroker() map[int32]int {
-	if b.load == nil {
-		b.load = map[int32]int{}
-		for _, t := range b.have.Topics {
-			for _, p := range t.Partitions {
-				for _, id := range p.Replicas {
-					b.load[id]++
-				}
+func replicasByBroker(s *manifest.State) map[int32]int {
+	load := map[int32]int{}
+	for _, t := range s.Topics {
+		for _, p := range t.Partitions {
+			for _, id := range p.Replicas {
+				load[id]++
 			}
 		}
 	}
-	return b.load
+	return load
 }

@@ -81,18 +81,14 @@ type Step struct {
 }
 
 // Confirms reports whether a confirmation of s also holds for a step of a later plan. Salts and new replicas may
-// differ. Producers go on writing, so the records at risk may grow, but not to more than twice as many.
-// A known number must not become unknown.
-func (s *Step) Confirms(other *Step) bool {
-	grown := func(a, b *Loss) bool {
-		return a != nil && b != nil && a.RecordsMax != nil && (b.RecordsMax == nil || *b.RecordsMax > 2**a.RecordsMax)
+// differ, but not the id of a topic to delete.
+func (s *Step) Confirms(later *Step) bool {
+	if s.StepID != later.StepID || s.Action == Delete && !proto.Equal(s.Items[0], later.Items[0]) {
+		return false
 	}
-	same := func(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
-	return s.StepID == other.StepID && (s.Action != Delete || proto.Equal(s.Items[0], other.Items[0])) &&
-		slices.EqualFunc(s.Changes, other.Changes, func(a, b *Change) bool {
-			return a.Key == b.Key && same(a.Old, b.Old) && same(a.New, b.New) &&
-				a.Risk == b.Risk && !grown(a.Loss, b.Loss)
-		})
+	return slices.EqualFunc(s.Changes, later.Changes, func(a, b *Change) bool {
+		return a.Key == b.Key && equal(a.Old, b.Old) && equal(a.New, b.New) && a.Risk == b.Risk && a.Loss.allows(b.Loss)
+	})
 }
 
 // Change is one value of an object. Old is nil for a new value, New for a removed one, and both for a
@@ -120,6 +116,15 @@ type Loss struct {
 	RecordsMax *int64 `json:"records_max"`
 }
 
+// allows reports whether a later count is at most twice as large, because producers go on writing. A known count must
+// not become unknown.
+func (l *Loss) allows(later *Loss) bool {
+	if l == nil || later == nil || l.RecordsMax == nil {
+		return true
+	}
+	return later.RecordsMax != nil && *later.RecordsMax <= *l.RecordsMax*2
+}
+
 // Author is an event of the history.
 type Author struct {
 	Principal      string `json:"principal"`
@@ -130,18 +135,19 @@ type Author struct {
 
 // Skipped is a difference that the plan does not remove.
 type Skipped struct {
-	Name   string            `json:"object"`
-	At     manifest.Position `json:"at,omitempty"`
-	Reason string            `json:"reason"`
-	// Next is the operator's next step.
-	Next string `json:"next"`
+	Name string            `json:"object"`
+	At   manifest.Position `json:"at,omitempty"`
+	Refusal
 	// Author is left for the caller to set. Step is the step that is impossible.
 	Author *Author `json:"author,omitempty"`
 	Step   *Step   `json:"-"`
 }
 
-// Refusal is the controller's answer to a dry run.
-type Refusal struct{ Reason, Next string }
+// Refusal says why a step is impossible, and what the operator can do next.
+type Refusal struct {
+	Reason string `json:"reason"`
+	Next   string `json:"next"`
+}
 
 // Options configure [Build].
 type Options struct {
@@ -176,7 +182,7 @@ type builder struct {
 // Build returns the plan. It fails if the manifest asks for something impossible, such as fewer partitions.
 func Build(want *manifest.Manifest, have *manifest.State, o Options) (*Plan, error) {
 	b := &builder{
-		Options: o, want: want, have: have, after: maps.Clone(have.Configs),
+		Options: o, want: want, have: have, after: maps.Clone(have.Configs), load: replicasByBroker(have),
 		plan: &Plan{Steps: []*Step{}, Skipped: []Skipped{}, Unlisted: []string{}},
 	}
 	b.serverAndGroupConfigs()
@@ -186,12 +192,11 @@ func Build(want *manifest.Manifest, have *manifest.State, o Options) (*Plan, err
 	b.quotas()
 	b.assessConfigs()
 	b.groupConfigs()
-	slices.SortStableFunc(b.plan.Steps, func(x, y *Step) int { return cmp.Compare(x.rank(), y.rank()) })
+	slices.SortStableFunc(b.plan.Steps, func(x, y *Step) int {
+		return cmp.Or(cmp.Compare(slices.Index(order, x.Action), slices.Index(order, y.Action)),
+			cmp.Compare(oneIf(!x.SameRequest), oneIf(!y.SameRequest)))
+	})
 	return b.plan, b.err
-}
-
-func (s *Step) rank() int {
-	return 2*slices.Index(order, s.Action) - oneIf(s.SameRequest)
 }
 
 func (b *builder) step(action Action, object fmt.Stringer, changes ...*Change) *Step {
@@ -210,7 +215,7 @@ func (b *builder) add(s *Step, items ...proto.Message) bool {
 
 func (b *builder) skip(s *Step, next, format string, args ...any) {
 	b.plan.Skipped = append(b.plan.Skipped,
-		Skipped{Name: s.Name, At: s.At, Reason: fmt.Sprintf(format, args...), Next: next, Step: s})
+		Skipped{Name: s.Name, At: s.At, Refusal: Refusal{fmt.Sprintf(format, args...), next}, Step: s})
 }
 
 // impossible fails the plan, or skips the step if the plan is lenient.
@@ -245,30 +250,26 @@ func (p *Plan) Risks() (steps []*Step, changes []*Change) {
 
 // differences compares the values of one object.
 func differences(old, now map[string]string) (changes []*Change) {
-	for key, value := range now {
-		if was, had := old[key]; !had {
-			changes = append(changes, &Change{Key: key, New: &value})
-		} else if was != value {
-			changes = append(changes, &Change{Key: key, Old: &was, New: &value})
+	for _, key := range union(old, now, cmp.Compare) {
+		if c := (&Change{Key: key, Old: valueOf(old, key), New: valueOf(now, key)}); !equal(c.Old, c.New) {
+			changes = append(changes, c)
 		}
 	}
-	for key, was := range old {
-		if _, has := now[key]; !has {
-			changes = append(changes, &Change{Key: key, Old: &was})
-		}
-	}
-	slices.SortFunc(changes, func(a, b *Change) int { return cmp.Compare(a.Key, b.Key) })
 	return changes
 }
 
+func valueOf(values map[string]string, key string) *string {
+	if value, ok := values[key]; ok {
+		return &value
+	}
+	return nil
+}
+
+func equal(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+
 // union returns the keys of two maps, sorted.
 func union[K comparable, V any](a, b map[K]V, compare func(K, K) int) []K {
-	keys := slices.Collect(maps.Keys(a))
-	for k := range b {
-		if _, both := a[k]; !both {
-			keys = append(keys, k)
-		}
-	}
+	keys := slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b))
 	slices.SortFunc(keys, compare)
-	return keys
+	return slices.Compact(keys)
 }

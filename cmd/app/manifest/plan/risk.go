@@ -97,11 +97,14 @@ func (b *builder) assessUndelete(r fsm.ConfigResource, s *Step) {
 	before := map[fsm.ConfigResource]map[string]string{r: b.have.Configs[r]}
 	maps.Copy(before, b.Past)
 	for _, g := range guards {
-		i := slices.IndexFunc(s.Changes, func(c *Change) bool { return c.Key == g.key })
-		if c := (&Change{Key: g.key}); i >= 0 {
+		if i := slices.IndexFunc(s.Changes, func(c *Change) bool { return c.Key == g.key }); i >= 0 {
 			b.assess(before, r, s.Changes[i], &g)
-		} else if b.assess(before, r, c, &g); c.Loss != nil {
-			s.Changes = append(s.Changes, c)
+			continue
+		}
+		inherited := &Change{Key: g.key}
+		b.assess(before, r, inherited, &g)
+		if inherited.Loss != nil {
+			s.Changes = append(s.Changes, inherited)
 		}
 	}
 }
@@ -176,9 +179,10 @@ func (b *builder) effective(
 		values, read := configs[levels[i]]
 		if !read { // the caller may not read this level, but a broker names it as a synonym
 			defaults, responded := b.Defaults()[broker]
-			if values = defaults[sources[i]]; !responded {
+			if !responded {
 				return "", false
 			}
+			values = defaults[sources[i]]
 		}
 		if value, ok := values[nameOn(levels[i], key)]; ok && key.Validate(value) == nil {
 			return value, true

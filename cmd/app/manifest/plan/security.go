@@ -26,7 +26,8 @@ type Caller struct {
 func (b *builder) acls() {
 	var changed, kept []fsm.ACL
 	for a := range b.want.ACLs {
-		if kept = append(kept, a); !b.have.ACLs[a] {
+		kept = append(kept, a)
+		if !b.have.ACLs[a] {
 			changed = append(changed, a)
 		}
 	}
@@ -56,7 +57,10 @@ func (b *builder) acl(a fsm.ACL, othersRemain bool) {
 	if b.want.ACLs[a] {
 		entry := a.Record()
 		entry.Id = nil
-		action := map[int32]Action{manifest.Deny: AddDeny, manifest.Allow: AddAllow}[a.Permission]
+		action := AddAllow
+		if a.Permission == manifest.Deny {
+			action = AddDeny
+		}
 		b.add(b.step(action, a, appears()), entry)
 		return
 	}
@@ -141,16 +145,10 @@ func QuotaName(e fsm.QuotaEntity) string {
 }
 
 func (b *builder) quotas() {
-	texts := func(limits map[string]float64) map[string]string {
-		values := map[string]string{}
-		for key, value := range limits {
-			values[key] = manifest.FormatLimit(value)
-		}
-		return values
-	}
 	for _, entity := range union(b.want.Quotas, b.have.Quotas, manifest.CompareEntities) {
 		want, listed := b.want.Quotas[entity]
-		s := b.step(SetQuota, entity, differences(texts(b.have.Quotas[entity]), texts(want))...)
+		changes := differences(manifest.FormatLimits(b.have.Quotas[entity]), manifest.FormatLimits(want))
+		s := b.step(SetQuota, entity, changes...)
 		s.Name = QuotaName(entity)
 		if len(s.Changes) == 0 || !listed && (!manifest.Listable(entity) || !b.prunes(entity)) {
 			continue
@@ -177,7 +175,8 @@ func (b *builder) users() {
 		for _, m := range []fsm.ScramMechanism{fsm.ScramSHA256, fsm.ScramSHA512} {
 			s := b.step(SetPassword, fsm.ScramID{User: string(name), Mechanism: m}, appears())
 			s.At = b.want.At[name]
-			exists, unfinished := has[m] > 0, has[fsm.ScramSHA256] == iterationsOfFirst && want.HasPassword()
+			exists := has[m] > 0
+			unfinished := has[fsm.ScramSHA256] == iterationsOfFirst && want.HasPassword()
 			missing := !exists && (want.Mechanism == m || want.Mechanism == 0 && (len(has) == 0 || unfinished))
 			if missing && !want.HasPassword() {
 				s.Name = name.String()

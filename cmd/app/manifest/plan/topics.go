@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 
 	"github.com/skiffmq/skiff/cmd/app/manifest"
 	"github.com/skiffmq/skiff/fsm"
@@ -88,19 +87,17 @@ func (b *builder) create(r fsm.ConfigResource, want manifest.Topic) {
 // its records at once. live is empty if there has been no dry run.
 func (b *builder) undelete(r fsm.ConfigResource, want manifest.Topic, live manifest.LiveTopic) {
 	s := b.step(Undelete, r, appears())
-	item := &controllerv1.UndeleteTopicRequest{
-		TopicId: want.ID.Bytes(), Name: r.Name, ReplicationFactor: want.ReplicationFactor,
-	}
+	var configs []*Change
 	if live.Deleted {
-		s.Changes = append(s.Changes, b.configChanges(r, b.have.Configs[r])...)
+		configs = b.configChanges(r, b.have.Configs[r])
 	}
-	changes, after := b.applyChanges(r, s.Changes[1:])
-	item.ConfigChanges = changes
+	s.Changes = append(s.Changes, configs...)
 	if want.ReplicationFactor > 0 && want.ReplicationFactor < live.LastFactor {
-		s.Changes = append(s.Changes, &Change{
-			Key: KeyReplicationFactor, Old: new(fmt.Sprint(live.LastFactor)), New: new(fmt.Sprint(want.ReplicationFactor)),
-			Risk: "fewer replicas survive fewer failures",
-		})
+		s.Changes = append(s.Changes, factorChange(live.LastFactor, want.ReplicationFactor))
+	}
+	changes, after := b.applyChanges(r, configs)
+	item := &controllerv1.UndeleteTopicRequest{
+		TopicId: want.ID.Bytes(), Name: r.Name, ReplicationFactor: want.ReplicationFactor, ConfigChanges: changes,
 	}
 	if !b.add(s, item) || !live.Deleted {
 		return
@@ -148,13 +145,13 @@ func (b *builder) allowsMinISR(s *Step, factor int32) bool {
 	if i < 0 || factor == 0 {
 		return true
 	}
-	n, _ := strconv.Atoi(*s.Changes[i].New) // the parser has checked it
-	if n <= int(factor) {
+	n := number(*s.Changes[i].New)
+	if n <= int64(factor) {
 		return true
 	}
 	for _, broker := range b.brokerIDs() {
-		text, _ := b.effective(b.after, fsm.BrokerResource(""), topicconfig.MinInSyncReplicas, broker)
-		if inherited, _ := strconv.Atoi(text); n <= inherited {
+		inherited, _ := b.effective(b.after, fsm.BrokerResource(""), topicconfig.MinInSyncReplicas, broker)
+		if n <= number(inherited) {
 			return true
 		}
 	}

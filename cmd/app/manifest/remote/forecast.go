@@ -27,19 +27,17 @@ import (
 // description of any topic, which a caller without rights on the cluster may read too.
 func (r *Remote) defaults(ctx context.Context) func() map[int32]plan.Defaults {
 	return sync.OnceValue(func() map[int32]plan.Defaults {
-		var sample []fsm.ConfigResource
+		var anyTopic fsm.ConfigResource // with the quorum, the brokers describe themselves
 		for resource := range r.state.Configs {
 			if manifest.KindOf(resource) == manifest.Topics && !r.Cluster.HasQuorum() {
-				sample = []fsm.ConfigResource{resource}
+				anyTopic = resource
 			}
 		}
 		requests, found := map[int32]kmsg.Request{}, map[int32]plan.Defaults{}
 		for id := range r.state.Brokers {
-			req := describeRequest(fsm.BrokerResource(fmt.Sprint(id)))
-			if sample != nil {
-				req = describeRequest(sample...)
-			}
-			req.IncludeSynonyms, requests[id] = true, req
+			req := describeRequest(cmp.Or(anyTopic, fsm.BrokerResource(fmt.Sprint(id))))
+			req.IncludeSynonyms = true
+			requests[id] = req
 		}
 		err := r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) error {
 			responses, _ := inspect.AskEach[*kmsg.DescribeConfigsResponse](ctx, a, requests)
@@ -120,7 +118,8 @@ func (r *Remote) tryUndeletes(ctx context.Context, m *manifest.Manifest, refused
 			TopicId: want.ID.Bytes(), Name: name, ReplicationFactor: want.ReplicationFactor, ValidateOnly: true,
 		})
 		step := plan.StepID{Action: plan.Undelete, Name: resource.String()}
-		switch empty := len(resp.GetEmptyPartitions()) + max(int(want.Partitions-resp.GetNumPartitions()), 0); {
+		empty := len(resp.GetEmptyPartitions()) + max(int(want.Partitions-resp.GetNumPartitions()), 0)
+		switch {
 		case err != nil && !isRefusal(err):
 			return advice.QuorumError("undelete "+resource.String(), err)
 		case err != nil:
@@ -209,7 +208,8 @@ func (r *Remote) caller() *plan.Caller {
 	case credentials.SASL != nil:
 		return c
 	}
-	if c.Principals = []string{"User:ANONYMOUS"}; store != nil && store.Certificate() != nil {
+	c.Principals = []string{"User:ANONYMOUS"}
+	if store != nil && store.Certificate() != nil {
 		// The usual mapping rule gives the common name.
 		c.Principals = []string{principal.User(store.Certificate().Subject.CommonName).String()}
 		if name, err := principal.DistinguishedName(store.Certificate().RawSubject); err == nil {

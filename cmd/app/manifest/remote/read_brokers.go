@@ -35,33 +35,36 @@ type brokerRights struct {
 // readBrokers uses only Kafka's protocol, so it also works with Apache Kafka.
 func (r *Remote) readBrokers(ctx context.Context, q query) error {
 	r.state.Partial = true
-	err := r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) error {
-		return cmp.Or(awaitCurrent(ctx, a), r.describeCluster(ctx, a))
-	})
-	for _, k := range q.kinds {
-		if err != nil {
-			break
-		}
-		switch k {
-		case manifest.Cluster:
-			err = r.describeConfigs(ctx, []fsm.ConfigResource{fsm.BrokerResource("")})
-		case manifest.Brokers, manifest.Groups:
-			err = r.readConfigsOf(ctx, k, q)
-		case manifest.Topics:
-			err = r.readTopics(ctx, q)
-		case manifest.Quotas:
-			err = r.readQuotas(ctx)
-		case manifest.ACLs:
-			err = r.withAdmin(ctx, r.readACLs)
-		case manifest.Users:
-			err = r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) error {
-				resp, err := viabroker.Client{Kafka: a.Kafka}.ListScramCredentials(ctx, nil)
-				r.addUsers(resp)
-				return refusedRead("list the users", err)
-			})
+	if err := r.withAdmin(ctx, awaitCurrent); err != nil {
+		return err
+	}
+	if err := r.withAdmin(ctx, r.describeCluster); err != nil {
+		return err
+	}
+	for _, k := range q.Kinds {
+		if err := r.readKind(ctx, k, q); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
+}
+
+func (r *Remote) readKind(ctx context.Context, k manifest.Kind, q query) error {
+	switch k {
+	case manifest.Cluster:
+		return r.describeConfigs(ctx, []fsm.ConfigResource{fsm.BrokerResource("")})
+	case manifest.Brokers:
+		return r.readBrokerConfigs(ctx, q)
+	case manifest.Groups:
+		return r.readGroupConfigs(ctx, q)
+	case manifest.Topics:
+		return r.readTopics(ctx, q)
+	case manifest.Quotas:
+		return r.readQuotas(ctx)
+	case manifest.ACLs:
+		return r.withAdmin(ctx, r.readACLs)
+	}
+	return r.withAdmin(ctx, r.readUsers)
 }
 
 // awaitCurrent fails if a broker's metadata may be old. That would give a wrong plan, or a file that prunes the newest
@@ -107,14 +110,14 @@ func (r *Remote) readTopics(ctx context.Context, q query) error {
 	r.Warn("through a broker, this command sees only the topics that you may describe")
 	r.state.MovesHidden = !r.rights.cluster.Has(authorizer.Describe)
 	targets := map[inspect.PartitionID][]int32{}
-	var resp *kmsg.MetadataResponse
-	err := r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) (err error) {
-		if err = r.listMoves(ctx, a, targets); err == nil {
-			resp, err = (&kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: q.changes}).RequestWith(ctx, a.Kafka)
-		}
-		return cmp.Or(err, r.listMoves(ctx, a, targets), checkVisible(ctx, a, q.absent))
-	})
+	if err := r.listMoves(ctx, targets); err != nil {
+		return err
+	}
+	resp, err := (&kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: !q.export}).RequestWith(ctx, r)
 	if err != nil {
+		return err
+	}
+	if err := cmp.Or(r.listMoves(ctx, targets), r.checkVisible(ctx, q)); err != nil {
 		return err
 	}
 	var resources []fsm.ConfigResource
@@ -135,86 +138,88 @@ func (r *Remote) readTopics(ctx context.Context, q query) error {
 				manifest.Partition{Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR})
 		}
 		r.state.Topics[name], r.rights.topics[name] = live, authorizer.Operations(t.AuthorizedOperations)
-		if !live.Internal && q.configs(fsm.TopicResource(name)) {
+		if !live.Internal && q.needs(fsm.TopicResource(name)) {
 			resources = append(resources, fsm.TopicResource(name))
 		}
 	}
 	return r.describeConfigs(ctx, resources)
 }
 
-// checkVisible fails for a topic that the caller may not describe. It would count as deleted already.
-func checkVisible(ctx context.Context, a *inspect.Admin, names []string) error {
-	if len(names) == 0 {
-		return nil
+// checkVisible fails for a topic to delete that the caller may not describe. It would count as deleted already.
+func (r *Remote) checkVisible(ctx context.Context, q query) error {
+	req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}} // nil would mean all
+	for _, name := range slices.Sorted(maps.Keys(q.Topics)) {
+		if q.Topics[name].Absent {
+			req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+		}
 	}
-	req := &kmsg.MetadataRequest{}
-	for _, name := range slices.Sorted(slices.Values(names)) {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	resp, err := req.RequestWith(ctx, r)
+	if err != nil {
+		return err
 	}
-	resp, err := req.RequestWith(ctx, a.Kafka)
-	for i := 0; err == nil && i < len(resp.Topics); i++ {
-		if t := resp.Topics[i]; t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+	for _, t := range resp.Topics {
+		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
 			return advice.ItemError("topic "+*cmp.Or(t.Topic, new("")), kerr.TopicAuthorizationFailed)
 		}
 	}
-	return err
+	return nil
 }
 
-func (r *Remote) listMoves(ctx context.Context, a *inspect.Admin, targets map[inspect.PartitionID][]int32) error {
+func (r *Remote) listMoves(ctx context.Context, targets map[inspect.PartitionID][]int32) error {
 	if r.state.MovesHidden {
 		return nil
 	}
-	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, a.Kafka)
+	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, r)
 	if err != nil {
 		return err
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			id := inspect.PartitionID{Topic: t.Topic, Partition: p.Partition}
-			targets[id] = without(p.Replicas, p.RemovingReplicas)
+			targets[inspect.PartitionID{Topic: t.Topic, Partition: p.Partition}] = without(p.Replicas, p.RemovingReplicas...)
 		}
 	}
-	return kerr.ErrorForCode(resp.ErrorCode)
+	return refusedRead("list the moves", kerr.ErrorForCode(resp.ErrorCode))
 }
 
-// readConfigsOf reads the configs of brokers or of groups.
-func (r *Remote) readConfigsOf(ctx context.Context, k manifest.Kind, q query) error {
-	var all []fsm.ConfigResource
-	for id := range r.state.Brokers {
-		all = append(all, fsm.BrokerResource(fmt.Sprint(id)))
-	}
-	if k == manifest.Groups && q.scoped != nil {
-		err := r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) error {
-			req := &kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeGroupConfig)}}
-			resp, err := req.RequestWith(ctx, a.Kafka)
-			if err != nil {
-				return err
-			} else if resp.Version == 0 {
-				return exit.Failed("leave out that kind", "%w", unsupportedKind{k, "that needs Kafka 4.1 or later"})
-			}
-			for _, g := range resp.ConfigResources {
-				all = append(all, fsm.GroupResource(g.Name))
-			}
-			return refusedRead("list the groups that have configs", kerr.ErrorForCode(resp.ErrorCode))
-		})
-		if err != nil {
-			return err
+// readBrokerConfigs skips a listed broker that does not exist. The plan refuses it.
+func (r *Remote) readBrokerConfigs(ctx context.Context, q query) error {
+	var resources []fsm.ConfigResource
+	for _, id := range slices.Sorted(maps.Keys(r.state.Brokers)) {
+		resource := fsm.BrokerResource(fmt.Sprint(id))
+		if !q.needs(resource) {
+			continue
 		}
-	}
-	needed := map[fsm.ConfigResource]bool{}
-	for i, resource := range slices.Concat(q.named, all) {
-		exists := k == manifest.Groups || slices.Contains(all, resource) // the plan refuses an unknown broker
-		if manifest.KindOf(resource) == k && exists && (i < len(q.named) || q.scoped != nil && q.scoped(resource)) {
-			needed[resource] = true
-		}
-	}
-	for id, b := range r.state.Brokers {
-		if needed[fsm.BrokerResource(fmt.Sprint(id))] && !b.Open {
+		if !r.state.Brokers[id].Open {
 			return exit.Failed("start it, pass --controllers, or leave out the kind brokers",
 				"broker %d is down, and only it can describe its configs", id)
 		}
+		resources = append(resources, resource)
 	}
-	return r.describeConfigs(ctx, slices.SortedFunc(maps.Keys(needed), manifest.CompareResources))
+	return r.describeConfigs(ctx, resources)
+}
+
+func (r *Remote) readGroupConfigs(ctx context.Context, q query) error {
+	resources := slices.Collect(maps.Keys(q.Configs))
+	if q.export || q.prune {
+		req := &kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeGroupConfig)}}
+		resp, err := req.RequestWith(ctx, r)
+		switch {
+		case err != nil:
+			return err
+		case resp.Version == 0:
+			return exit.Failed("leave out that kind", "%w", unsupportedKind{manifest.Groups, "that needs Kafka 4.1 or later"})
+		case resp.ErrorCode != 0:
+			return refusedRead("list the groups that have configs", kerr.ErrorForCode(resp.ErrorCode))
+		}
+		for _, g := range resp.ConfigResources {
+			resources = append(resources, fsm.GroupResource(g.Name))
+		}
+	}
+	resources = slices.DeleteFunc(resources, func(c fsm.ConfigResource) bool {
+		return manifest.KindOf(c) != manifest.Groups || !q.needs(c)
+	})
+	slices.SortFunc(resources, manifest.CompareResources)
+	return r.describeConfigs(ctx, slices.Compact(resources))
 }
 
 // ownSources has the source of the configs that a resource has itself.
@@ -226,34 +231,26 @@ var ownSources = map[manifest.Kind]kmsg.ConfigSource{
 
 func (r *Remote) describeConfigs(ctx context.Context, resources []fsm.ConfigResource) error {
 	for chunk := range slices.Chunk(resources, describedMax) {
-		err := r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) error {
-			resp, err := describeRequest(chunk...).RequestWith(ctx, a.Kafka)
-			if err != nil {
-				return err
-			}
-			for _, described := range resp.Resources {
-				resource := fsm.ConfigResource{
-					Type: metadatav1.ConfigResourceType(described.ResourceType), Name: described.ResourceName,
-				}
-				if err := kerr.ErrorForCode(described.ErrorCode); err != nil {
-					return refusedRead(fmt.Sprint("read the configs of ", resource), err)
-				}
-				own, source := map[string]string{}, ownSources[manifest.KindOf(resource)]
-				for _, c := range described.Configs {
-					if c.Source == source {
-						own[c.Name] = strings.TrimSpace(*cmp.Or(c.Value, new("")))
-					}
-				}
-				r.state.Configs[resource] = own
-			}
-			missing := func(c fsm.ConfigResource) bool { return r.state.Configs[c] == nil }
-			if i := slices.IndexFunc(chunk, missing); i >= 0 {
-				return fmt.Errorf("the DescribeConfigs response lacks %s", chunk[i])
-			}
-			return nil
-		})
+		resp, err := describeRequest(chunk...).RequestWith(ctx, r)
 		if err != nil {
 			return err
+		}
+		for _, d := range resp.Resources {
+			resource := fsm.ConfigResource{Type: metadatav1.ConfigResourceType(d.ResourceType), Name: d.ResourceName}
+			if err := kerr.ErrorForCode(d.ErrorCode); err != nil {
+				return refusedRead(fmt.Sprint("read the configs of ", resource), err)
+			}
+			r.state.Configs[resource] = map[string]string{}
+			for _, c := range d.Configs {
+				if c.Source == ownSources[manifest.KindOf(resource)] {
+					r.state.Configs[resource][c.Name] = strings.TrimSpace(*cmp.Or(c.Value, new("")))
+				}
+			}
+		}
+	}
+	for _, resource := range resources {
+		if r.state.Configs[resource] == nil {
+			return fmt.Errorf("the DescribeConfigs response lacks %s", resource)
 		}
 	}
 	return nil
@@ -266,6 +263,12 @@ func describeRequest(resources ...fsm.ConfigResource) *kmsg.DescribeConfigsReque
 			kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceType(r.Type), ResourceName: r.Name})
 	}
 	return req
+}
+
+func (r *Remote) readUsers(ctx context.Context, a *inspect.Admin) error {
+	resp, err := viabroker.Client{Kafka: a.Kafka}.ListScramCredentials(ctx, nil)
+	r.addUsers(resp)
+	return refusedRead("list the users", err)
 }
 
 func (r *Remote) readACLs(ctx context.Context, a *inspect.Admin) error {

@@ -20,10 +20,10 @@ import (
 func (r *Remote) readQuorum(ctx context.Context, q query) error {
 	ctx, cancel := r.timed(ctx)
 	defer cancel()
-	has := func(k manifest.Kind) bool { return slices.Contains(q.kinds, k) }
+	has := func(k manifest.Kind) bool { return slices.Contains(q.Kinds, k) }
 	var read inspect.Result[*fsm.Image]
 	var err error
-	r.unrestricted = has(manifest.Quotas) || has(manifest.Users) || q.changes && has(manifest.ACLs)
+	r.unrestricted = has(manifest.Quotas) || has(manifest.Users) || !q.export && has(manifest.ACLs)
 	if r.unrestricted {
 		read, err = r.Cluster.FullImageAt(ctx, q.asOf)
 		r.unrestricted = !client.IsDenial(err) || q.asOf != ""
@@ -37,7 +37,8 @@ func (r *Remote) readQuorum(ctx context.Context, q query) error {
 	if len(read.Warnings) > 0 { // old metadata would give a wrong plan, or a file that prunes the newest objects
 		return exit.Failed("`skiff quorum status` shows whether a controller is active", "%s", read.Warnings[0])
 	}
-	if r.image = read.Value; q.asOf != "" {
+	r.image = read.Value
+	if q.asOf != "" {
 		if err := r.checkMoment(ctx, q.asOf); err != nil {
 			return err
 		}
@@ -86,9 +87,10 @@ func (r *Remote) readImage() {
 		live := manifest.LiveTopic{ID: t.ID(), Internal: fsm.IsInternalTopic(t.Name())}
 		for _, p := range t.Partitions() {
 			live.Partitions = append(live.Partitions,
-				manifest.Partition{Leader: p.Leader, Replicas: without(p.Replicas, p.Removing), ISR: p.ISR})
+				manifest.Partition{Leader: p.Leader, Replicas: without(p.Replicas, p.Removing...), ISR: p.ISR})
 		}
-		s.Topics[t.Name()], resources = live, append(resources, fsm.TopicResource(t.Name()))
+		s.Topics[t.Name()] = live
+		resources = append(resources, fsm.TopicResource(t.Name()))
 	}
 	for _, resource := range resources {
 		s.Configs[resource] = configsOf(img, resource)
@@ -115,8 +117,8 @@ func configsOf(img *fsm.Image, resource fsm.ConfigResource) map[string]string {
 	return configs
 }
 
-func without(ids, removed []int32) []int32 {
-	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(removed, id) })
+func without[T comparable](all []T, removed ...T) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(x T) bool { return slices.Contains(removed, x) })
 }
 
 // put sets m[outer][inner].

@@ -8,8 +8,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/manifest"
@@ -43,24 +43,23 @@ type Remote struct {
 
 // query says what to read. For a broker, that decides which rights the caller needs.
 type query struct {
-	kinds []manifest.Kind
-	// configs reports whether the configs of a topic are needed.
-	configs func(fsm.ConfigResource) bool
-	// named are the groups and brokers that are needed, and scoped selects more of them. scoped may be nil.
-	named  []fsm.ConfigResource
-	scoped func(fsm.ConfigResource) bool
-	asOf   string
-	// absent are the topics to delete.
-	absent []string
-	// changes is set if the state is for a plan.
-	changes bool
+	// Manifest has the kinds, the scopes and the listed objects. In an export it lists none.
+	*manifest.Manifest
+	export, prune bool
+	asOf          string
+}
+
+// needs reports whether the configs of a resource must be read.
+func (q query) needs(r fsm.ConfigResource) bool {
+	_, listed := q.Configs[r]
+	if manifest.KindOf(r) == manifest.Topics && !q.export {
+		return listed && !q.Topics[r.Name].Absent
+	}
+	return listed || (q.export || q.prune) && q.Covers(r)
 }
 
 // unsupportedKind is returned when the brokers cannot list a kind for any caller.
-type unsupportedKind struct {
-	kind manifest.Kind
-	why  string
-}
+type unsupportedKind struct{ kind, why string }
 
 func (e unsupportedKind) Error() string { return fmt.Sprintf("cannot list the %s: %s", e.kind, e.why) }
 
@@ -77,12 +76,11 @@ func (r *Remote) read(ctx context.Context, q query) error {
 func (r *Remote) Export(
 	ctx context.Context, scope manifest.Scope, asOf string, lenient bool,
 ) (*manifest.Manifest, error) {
-	covers := func(resource fsm.ConfigResource) bool { return scope.Covers(resource) }
-	err := r.read(ctx, query{kinds: scope.Kinds, configs: covers, scoped: covers, asOf: asOf})
+	empty := &manifest.Manifest{Kinds: scope.Kinds, Scopes: []manifest.Scope{scope}}
+	err := r.read(ctx, query{Manifest: empty, export: true, asOf: asOf})
 	if missing, ok := errors.AsType[unsupportedKind](err); ok && lenient {
 		r.Warn(fmt.Sprintf("the scope of this export lacks a kind: %v", missing))
-		i := slices.Index(scope.Kinds, missing.kind)
-		scope.Kinds = slices.Concat(scope.Kinds[:i], scope.Kinds[i+1:])
+		scope.Kinds = without(scope.Kinds, missing.kind)
 		return r.Export(ctx, scope, asOf, lenient)
 	} else if err != nil {
 		return nil, err
@@ -107,19 +105,7 @@ func (r *Remote) Plan(ctx context.Context, m *manifest.Manifest, o Options) (*pl
 		return nil, exit.Usage("begin it with `scope: {kinds: [topics, acls], prefix: team-a.}`, or leave out --prune",
 			"%s: --prune needs a scope in each file, which says what it may remove; nothing was changed", m.Unscoped)
 	}
-	q := query{kinds: m.Kinds, named: slices.Collect(maps.Keys(m.Configs)), changes: true}
-	q.configs = func(resource fsm.ConfigResource) bool {
-		return m.Configs[resource] != nil && !m.Topics[resource.Name].Absent
-	}
-	for name, t := range m.Topics {
-		if t.Absent {
-			q.absent = append(q.absent, name)
-		}
-	}
-	if o.Prune {
-		q.scoped = func(resource fsm.ConfigResource) bool { return m.Covers(resource) }
-	}
-	if err := r.read(ctx, q); err != nil {
+	if err := r.read(ctx, query{Manifest: m, prune: o.Prune}); err != nil {
 		return nil, err
 	}
 	options := plan.Options{
@@ -148,10 +134,10 @@ func (r *Remote) validPlan(ctx context.Context, m *manifest.Manifest, o plan.Opt
 	o.Past = r.pastDefaults(ctx, m)
 	for {
 		p, err := plan.Build(m, r.state, o)
-		if err == nil {
-			err = r.saltPasswords(m, p)
-		}
 		if err != nil {
+			return nil, err
+		}
+		if err := r.saltPasswords(m, p); err != nil {
 			return nil, err
 		}
 		refused, err := r.validate(ctx, p)
@@ -197,4 +183,13 @@ func (r *Remote) withAdmin(ctx context.Context, do func(context.Context, *inspec
 		r.Warn(text)
 	}
 	return err
+}
+
+// Request sends one request to the brokers. It implements [kmsg.Requestor].
+func (r *Remote) Request(ctx context.Context, req kmsg.Request) (resp kmsg.Response, err error) {
+	err = r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) error {
+		resp, err = a.Kafka.Request(ctx, req)
+		return err
+	})
+	return resp, err
 }

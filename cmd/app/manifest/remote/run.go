@@ -55,26 +55,28 @@ func failure(rejected []rejection, outcome string) error {
 func (r *Remote) Run(ctx context.Context, p *plan.Plan) error {
 	done := 0
 	for _, batch := range batches(p.Steps) {
-		r.Progress("applying", done, len(p.Steps))
 		for pauses := 0; len(batch) > 0; pauses++ {
+			r.Progress("applying", done, len(p.Steps))
 			rejected, err := r.send(ctx, batch, false)
 			if err != nil {
 				return exit.Failed("run the same command again; it goes on with the remaining steps",
 					"%w; at least %d of %d steps are done", err, done, len(p.Steps))
 			}
-			if done += len(batch) - len(rejected); len(rejected) < len(batch) {
+			if len(rejected) < len(batch) {
 				pauses = 0
+			}
+			done += len(batch) - len(rejected)
+			outcome := fmt.Sprintf("%d of %d steps are done", done, len(p.Steps))
+			if refused := slices.DeleteFunc(slices.Clone(rejected), throttled); len(refused) > 0 {
+				return failure(refused, outcome)
+			}
+			if len(rejected) > 0 && (pauses == throttledMax || !sleep.For(ctx, throttlePause)) {
+				return failure(rejected, outcome)
 			}
 			batch = nil
 			for _, f := range rejected {
 				batch = append(batch, f.step)
 			}
-			if other := slices.DeleteFunc(slices.Clone(rejected), throttled); len(other) > 0 {
-				return failure(other, fmt.Sprintf("%d of %d steps are done", done, len(p.Steps)))
-			} else if len(batch) > 0 && (pauses == throttledMax || !sleep.For(ctx, throttlePause)) {
-				return failure(rejected, fmt.Sprintf("%d of %d steps are done", done, len(p.Steps)))
-			}
-			r.Progress("applying", done, len(p.Steps))
 		}
 	}
 	return nil
@@ -99,7 +101,8 @@ func (r *Remote) validate(ctx context.Context, p *plan.Plan) (all []rejection, _
 			}
 			return nil, exit.Failed(fix, "%s%w; nothing was changed", placeOf(batch[0]), err)
 		}
-		all, done = append(all, slices.DeleteFunc(rejected, throttled)...), done+len(batch)
+		all = append(all, slices.DeleteFunc(rejected, throttled)...)
+		done += len(batch)
 	}
 	return all, nil
 }
@@ -130,7 +133,8 @@ func batches(steps []*plan.Step) (all [][]*plan.Step) {
 	cost := 0
 	for i, s := range steps {
 		continues := i > 0 && s.Action == steps[i-1].Action && s.SameRequest == steps[i-1].SameRequest
-		if cost += costOf(s); !continues || cost > batchCost && !s.SameRequest {
+		cost += costOf(s)
+		if !continues || cost > batchCost && !s.SameRequest {
 			all, cost = append(all, nil), costOf(s)
 		}
 		all[len(all)-1] = append(all[len(all)-1], s)
@@ -160,19 +164,19 @@ func costOf(s *plan.Step) int {
 
 // send makes one request, and returns the steps that the cluster has rejected.
 func (r *Remote) send(ctx context.Context, batch []*plan.Step, dryRun bool) (rejected []rejection, err error) {
-	var results map[string]*controllerv1.Error
-	switch right := brokerRight(batch[0].Action); {
-	case batch[0].Action == plan.Undelete:
+	var results results
+	switch action := batch[0].Action; {
+	case action == plan.Undelete:
 		return nil, r.sendUndelete(ctx, batch[0], dryRun)
 	case r.Cluster.HasQuorum():
 		ctx, cancel := r.timed(ctx)
 		defer cancel()
 		results, err = request{r.Cluster.QuorumClient(), r.Context, dryRun}.send(ctx, batch)
 		if err != nil {
-			err = advice.QuorumError(fmt.Sprint(batch[0].Action, " ", batch[0].Name), err)
+			err = advice.QuorumError(fmt.Sprint(action, " ", batch[0].Name), err)
 		}
-	case dryRun && right != 0:
-		return r.checkRight(batch, right), nil
+	case dryRun && !slices.Contains(kafkaValidates, action):
+		return r.checkRights(batch), nil
 	default:
 		err = r.withAdmin(ctx, func(ctx context.Context, a *inspect.Admin) (err error) {
 			results, err = request{viabroker.Client{Kafka: a.Kafka}, r.Context, dryRun}.send(ctx, batch)
@@ -205,22 +209,17 @@ func (r *Remote) sendUndelete(ctx context.Context, s *plan.Step, dryRun bool) er
 	return nil
 }
 
-// brokerRight returns the right for an action that Kafka's protocol cannot validate, and 0 for the others.
-func brokerRight(a plan.Action) authorizer.Operation {
-	if slices.Contains([]plan.Action{plan.Create, plan.Configure, plan.Grow, plan.SetQuota}, a) {
-		return 0
-	} else if a == plan.Delete {
-		return authorizer.Delete
-	}
-	return authorizer.Alter
-}
+// kafkaValidates lists the actions for which Kafka's protocol has a dry run.
+var kafkaValidates = []plan.Action{plan.Create, plan.Configure, plan.Grow, plan.SetQuota}
 
-// checkRight stands in for a dry run.
-func (r *Remote) checkRight(batch []*plan.Step, right authorizer.Operation) (rejected []rejection) {
+// checkRights stands in for the dry run of the other actions.
+func (r *Remote) checkRights(batch []*plan.Step) (rejected []rejection) {
 	for _, s := range batch {
-		has, code, where := r.rights.cluster, kerr.ClusterAuthorizationFailed.Code, "the cluster"
-		if topic, _ := s.Object.(fsm.ConfigResource); right == authorizer.Delete {
-			has, code, where = r.rights.topics[topic.Name], kerr.TopicAuthorizationFailed.Code, "the topic"
+		has, right := r.rights.cluster, authorizer.Alter
+		code, where := kerr.ClusterAuthorizationFailed.Code, "the cluster"
+		if s.Action == plan.Delete {
+			has, right = r.rights.topics[s.Object.(fsm.ConfigResource).Name], authorizer.Delete
+			code, where = kerr.TopicAuthorizationFailed.Code, "the topic"
 		}
 		if !has.Has(right) {
 			rejected = append(rejected, rejection{s, &controllerv1.Error{
