@@ -67,24 +67,22 @@ func NewScope(kinds []string, prefix string) (Scope, error) {
 	return s, nil
 }
 
-// Has reports whether the scope includes a kind.
-func (s Scope) Has(k Kind) bool { return slices.Contains(s.Kinds, k) }
-
 // Covers reports whether a key of [Manifest.At] affects only names in the scope. For example, the prefix "team-a."
 // covers an ACL for the prefix "team-a.x", but none for the prefix "team", for the topic "*" or for the cluster.
 func (s Scope) Covers(object fmt.Stringer) bool {
 	named := func(name string) bool { return strings.HasPrefix(name, s.Prefix) }
+	has := func(k Kind) bool { return slices.Contains(s.Kinds, k) }
 	switch o := object.(type) {
 	case fsm.ConfigResource:
-		return s.Has(KindOf(o)) && named(o.Name)
+		return has(KindOf(o)) && named(o.Name)
 	case UserName:
-		return s.Has(Users) && named(string(o))
+		return has(Users) && named(string(o))
 	case fsm.ACL:
 		shared := o.ResourceType == int32(authorizer.TypeCluster) || o.ResourceName == "*"
-		return s.Has(ACLs) && (s.Prefix == "" || !shared && named(o.ResourceName))
+		return has(ACLs) && (s.Prefix == "" || !shared && named(o.ResourceName))
 	case fsm.QuotaEntity:
 		own := func(p fsm.QuotaPart) bool { return !p.Given || named(p.Name) } // a default has no name
-		return s.Has(Quotas) && (s.Prefix == "" || !o.IP.Given && own(o.User) && own(o.ClientID))
+		return has(Quotas) && (s.Prefix == "" || !o.IP.Given && own(o.User) && own(o.ClientID))
 	}
 	return false
 }

@@ -29,7 +29,7 @@ func printPlan(stdout, stderr io.Writer, format output.Format, p *plan.Plan) err
 	for _, s := range p.Skipped {
 		table.Add("skip", s.Name)
 		table.Note(s.Reason)
-		table.Note(authorText(s.Author))
+		table.Note(authorText(s.Changes[0].Author))
 		if s.Next != "" {
 			table.Note("next: " + s.Next)
 		}

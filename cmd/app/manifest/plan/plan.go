@@ -133,14 +133,10 @@ type Author struct {
 	MetadataOffset int64  `json:"metadata_offset"`
 }
 
-// Skipped is a difference that the plan does not remove.
+// Skipped is a step that is impossible.
 type Skipped struct {
-	Name string            `json:"object"`
-	At   manifest.Position `json:"at,omitempty"`
+	*Step
 	Refusal
-	// Author is left for the caller to set. Step is the step that is impossible.
-	Author *Author `json:"author,omitempty"`
-	Step   *Step   `json:"-"`
 }
 
 // Refusal says why a step is impossible, and what the operator can do next.
@@ -209,13 +205,13 @@ func (b *builder) add(s *Step, items ...proto.Message) bool {
 		b.skip(s, r.Next, "%s", r.Reason)
 		return false
 	}
-	s.Items, b.plan.Steps = items, append(b.plan.Steps, s)
+	s.Items = items
+	b.plan.Steps = append(b.plan.Steps, s)
 	return true
 }
 
 func (b *builder) skip(s *Step, next, format string, args ...any) {
-	b.plan.Skipped = append(b.plan.Skipped,
-		Skipped{Name: s.Name, At: s.At, Refusal: Refusal{fmt.Sprintf(format, args...), next}, Step: s})
+	b.plan.Skipped = append(b.plan.Skipped, Skipped{s, Refusal{fmt.Sprintf(format, args...), next}})
 }
 
 // impossible fails the plan, or skips the step if the plan is lenient.

@@ -21,22 +21,30 @@ type guard struct {
 	// weaker compares two valid values. safest stands in for an unknown old value, and weakest for an unknown new one.
 	weaker          func(old, now string) bool
 	safest, weakest string
-	// removes is set if a weaker value removes records. With compacts, it does so only in a compacted topic.
-	removes, compacts bool
+	harm            harm
 }
+
+// harm is the effect of a weaker value.
+type harm int
+
+const (
+	weakens  harm = iota // records are more likely to be lost in a failure
+	removes              // records are removed
+	compacts             // records are removed if the topic is compacted
+)
 
 const forever = "9223372036854775807"
 
 var guards = []guard{
-	{topicconfig.RetentionMs, "the retention gets shorter", lowerLimit, "-1", "0", true, false},
-	{topicconfig.RetentionBytes, "the retention gets smaller", lowerLimit, "-1", "0", true, false},
-	{topicconfig.CleanupPolicy, "the new cleanup policy removes records", addsPolicy, "", "compact,delete", true, false},
-	{topicconfig.MinCompactionLagMs, "compaction removes values sooner", lowerLimit, forever, "0", true, true},
-	{topicconfig.DeleteRetentionMs, "compaction removes tombstones sooner", lowerLimit, forever, "0", true, true},
-	{topicconfig.MinInSyncReplicas, "fewer replicas acknowledge a write", lowerLimit, forever, "1", false, false},
-	{topicconfig.FlushMessages, "records reach the disk later", higher, "1", forever, false, false},
-	{topicconfig.FlushMs, "records reach the disk later", higher, "0", forever, false, false},
-	{topicconfig.UncleanLeaderElectionEnable, "an unclean election can lose acknowledged records", turnsOn, "false", "true", false, false},
+	{topicconfig.RetentionMs, "the retention gets shorter", lowerLimit, "-1", "0", removes},
+	{topicconfig.RetentionBytes, "the retention gets smaller", lowerLimit, "-1", "0", removes},
+	{topicconfig.CleanupPolicy, "the new cleanup policy removes records", addsPolicy, "", "compact,delete", removes},
+	{topicconfig.MinCompactionLagMs, "compaction removes values sooner", lowerLimit, forever, "0", compacts},
+	{topicconfig.DeleteRetentionMs, "compaction removes tombstones sooner", lowerLimit, forever, "0", compacts},
+	{topicconfig.MinInSyncReplicas, "fewer replicas acknowledge a write", lowerLimit, forever, "1", weakens},
+	{topicconfig.FlushMessages, "records reach the disk later", higher, "1", forever, weakens},
+	{topicconfig.FlushMs, "records reach the disk later", higher, "0", forever, weakens},
+	{topicconfig.UncleanLeaderElectionEnable, "an unclean election can lose acknowledged records", turnsOn, "false", "true", weakens},
 }
 
 func number(text string) int64 {
@@ -111,14 +119,14 @@ func (b *builder) assessUndelete(r fsm.ConfigResource, s *Step) {
 
 // assess looks at every broker, because each has its own defaults, and a replica can move to any of them.
 func (b *builder) assess(before map[fsm.ConfigResource]map[string]string, r fsm.ConfigResource, c *Change, g *guard) {
-	if g.removes && len(b.have.Topics) == 0 && !b.have.Partial {
+	if g.harm != weakens && len(b.have.Topics) == 0 && !b.have.Partial {
 		return // a new cluster has no records
 	}
 	for _, broker := range b.brokerIDs() {
 		if manifest.KindOf(r) == manifest.Brokers && r.Name != fmt.Sprint(broker) {
 			continue
 		}
-		if g.compacts && manifest.KindOf(r) == manifest.Topics {
+		if g.harm == compacts && manifest.KindOf(r) == manifest.Topics {
 			policy, known := b.effective(b.after, r, topicconfig.CleanupPolicy, broker)
 			if known && !strings.Contains(policy, "compact") {
 				continue
@@ -140,7 +148,7 @@ func (b *builder) assess(before map[fsm.ConfigResource]map[string]string, r fsm.
 			c.Risk = "a default is unknown, so it is possible that " + g.risk
 		}
 	}
-	if c.Risk != "" && g.removes {
+	if c.Risk != "" && g.harm != weakens {
 		c.Loss = b.lossOf(r, g.key)
 	}
 }

@@ -24,17 +24,19 @@ type Caller struct {
 }
 
 func (b *builder) acls() {
-	var changed, kept []fsm.ACL
-	for a := range b.want.ACLs {
-		kept = append(kept, a)
+	var changed []fsm.ACL
+	kept := slices.Collect(maps.Keys(b.want.ACLs))
+	for _, a := range kept {
 		if !b.have.ACLs[a] {
 			changed = append(changed, a)
 		}
 	}
 	for a := range b.have.ACLs {
-		if !b.want.ACLs[a] && b.prunes(a) {
+		switch {
+		case b.want.ACLs[a]:
+		case b.prunes(a):
 			changed = append(changed, a)
-		} else if !b.want.ACLs[a] {
+		default:
 			kept = append(kept, a)
 		}
 	}
@@ -91,22 +93,28 @@ func (b *builder) checkOwnAccess(changed, kept []fsm.ACL) {
 	if b.Caller.ClusterAction && !slices.ContainsFunc(before, explains) {
 		return // a super user
 	}
+	// stays reports whether the caller is sure to keep an operation on the resource of a.
+	stays := func(a fsm.ACL, op authorizer.Operation) bool {
+		return slices.ContainsFunc(kept, func(k fsm.ACL) bool {
+			sure := k.Principal == a.Principal || k.Principal == everyone || own(k) && b.Caller.Certain
+			return sure && includes(k, op) && replaces(k, a)
+		})
+	}
 	for _, a := range changed {
-		needed, takes := authorizer.AlterConfigs, false
+		needed := authorizer.AlterConfigs
 		if onCluster(a) {
 			needed = authorizer.Alter
 		}
-		switch added := b.want.ACLs[a]; {
-		case added && a.Permission == manifest.Deny:
-			takes = (own(a) || mayBeOwn(a) && onCluster(a)) && (includes(a, needed) || includes(a, authorizer.Describe))
-		case !added && a.Permission == manifest.Allow && (own(a) || mayBeOwn(a) && includes(a, needed)):
-			if own(a) {
-				needed = authorizer.Operation(a.Operation)
-			}
-			takes = !slices.ContainsFunc(kept, func(k fsm.ACL) bool {
-				sure := k.Principal == a.Principal || k.Principal == everyone || own(k) && b.Caller.Certain
-				return sure && includes(k, needed) && replaces(k, a)
-			})
+		addsDeny := b.want.ACLs[a] && a.Permission == manifest.Deny
+		removesAllow := !b.want.ACLs[a] && a.Permission == manifest.Allow
+		takes := false
+		switch {
+		case addsDeny && (own(a) || mayBeOwn(a) && onCluster(a)):
+			takes = includes(a, needed) || includes(a, authorizer.Describe)
+		case removesAllow && own(a):
+			takes = !stays(a, authorizer.Operation(a.Operation))
+		case removesAllow && mayBeOwn(a):
+			takes = includes(a, needed) && !stays(a, needed)
 		}
 		if takes && b.err == nil {
 			b.err = exit.Usage("keep that access in the file, or apply it with the certificate of a super user",

@@ -40,15 +40,16 @@ func (r *Remote) findAuthors(ctx context.Context, p *plan.Plan) {
 			}
 		}
 	}
-	for _, s := range p.Steps {
+	steps := slices.Clone(p.Steps)
+	for _, s := range p.Skipped {
+		steps = append(steps, s.Step)
+	}
+	for _, s := range steps {
 		for _, c := range s.Changes {
 			if s.Action != plan.Create || c.Key == plan.KeyState {
 				c.Author = authors[subject{s.Object.String(), c.Key}]
 			}
 		}
-	}
-	for i, s := range p.Skipped {
-		p.Skipped[i].Author = authors[subject{s.Step.Object.String(), s.Step.Changes[0].Key}]
 	}
 }
 
