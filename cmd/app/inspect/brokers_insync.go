@@ -93,11 +93,14 @@ func (a *Admin) checkInSync(ctx context.Context, r *Readiness) error {
 	if d.OutOfISR == 0 {
 		return nil
 	}
-	adding, err := a.addingReplicas(ctx)
+	moves, err := a.Reassignments(ctx)
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(d.Partitions, func(p BrokerReplica) bool { return !p.InISR && p.Leader >= 0 && !slices.Contains(adding[p.id()], id) }); i >= 0 {
+	lags := func(p BrokerReplica) bool {
+		return !p.InISR && p.Leader >= 0 && !slices.Contains(moves[p.id()].AddingReplicas, id)
+	}
+	if i := slices.IndexFunc(d.Partitions, lags); i >= 0 {
 		r.Obstacle = fmt.Errorf("broker %d is not in the ISR of %s, which broker %d leads",
 			id, d.Partitions[i].id(), d.Partitions[i].Leader)
 	}

@@ -3,11 +3,13 @@ package inspect
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
 // ConfigValue is the value of a config key.
@@ -29,18 +31,40 @@ func ConfigValuesOf(described kadm.ResourceConfig) (values []ConfigValue) {
 	return values
 }
 
+// OwnSource returns the source of the configs that are set on a resource itself.
+func OwnSource(resource fsm.ConfigResource) kmsg.ConfigSource {
+	switch resource {
+	case fsm.TopicResource(resource.Name):
+		return kmsg.ConfigSourceDynamicTopicConfig
+	case fsm.GroupResource(resource.Name):
+		return kmsg.ConfigSourceGroupConfig
+	case fsm.BrokerResource(""):
+		return kmsg.ConfigSourceDynamicDefaultBrokerConfig
+	}
+	return kmsg.ConfigSourceDynamicBrokerConfig
+}
+
+// SynonymsOf returns the synonyms in a result of DescribeConfigs, by source and by key.
+func SynonymsOf(described kmsg.DescribeConfigsResponseResource) map[topicconfig.Source]map[string]string {
+	values := map[topicconfig.Source]map[string]string{}
+	for _, c := range described.Configs {
+		for _, s := range c.ConfigSynonyms {
+			source := topicconfig.Source(s.Source)
+			if values[source] == nil {
+				values[source] = map[string]string{}
+			}
+			if s.Value != nil {
+				values[source][s.Name] = strings.TrimSpace(*s.Value)
+			}
+		}
+	}
+	return values
+}
+
 // DynamicConfigs returns the configs of a resource that are in the metadata: its own, and for a broker also the
 // cluster-wide ones. Defaults and the files of brokers are not in the metadata.
 func DynamicConfigs(img *fsm.Image, resource fsm.ConfigResource) (values []ConfigValue) {
-	source := kmsg.ConfigSourceDynamicBrokerConfig
-	switch resource {
-	case fsm.TopicResource(resource.Name):
-		source = kmsg.ConfigSourceDynamicTopicConfig
-	case fsm.GroupResource(resource.Name):
-		source = kmsg.ConfigSourceGroupConfig
-	case fsm.BrokerResource(""):
-		source = kmsg.ConfigSourceDynamicDefaultBrokerConfig
-	}
+	source := OwnSource(resource)
 	for _, c := range img.Configs(resource) {
 		values = append(values, ConfigValue{Key: c.Key, Value: c.Value, Source: source.String()})
 	}

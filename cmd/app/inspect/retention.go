@@ -97,13 +97,7 @@ func (f *forecast) readStatics(ctx context.Context, a *Admin) {
 				a.Warnings = append(a.Warnings,
 					fmt.Sprintf("cannot read the configs of broker %d; assuming the default retention: %v", broker, err))
 			}
-			for _, c := range r.Configs {
-				for _, s := range c.ConfigSynonyms {
-					if s.Source == kmsg.ConfigSourceStaticBrokerConfig && s.Value != nil {
-						f.statics[broker][s.Name] = *s.Value
-					}
-				}
-			}
+			maps.Copy(f.statics[broker], SynonymsOf(r)[topicconfig.SourceStatic])
 		}
 	}
 }

@@ -220,30 +220,33 @@ func (a *Admin) addAdding(ctx context.Context, topics []Topic) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout/3)
 	defer cancel()
-	adding, err := a.addingReplicas(ctx)
+	moves, err := a.Reassignments(ctx)
 	if err != nil {
 		a.leaveOut("reassignments", err)
 	}
 	for _, t := range topics {
 		for i, p := range t.Partitions {
-			t.Partitions[i].adding = adding[PartitionID{t.Name, p.Partition}]
+			t.Partitions[i].adding = moves[PartitionID{t.Name, p.Partition}].AddingReplicas
 		}
 	}
 }
 
-// addingReplicas returns the replicas that the running reassignments add.
-func (a *Admin) addingReplicas(ctx context.Context) (map[PartitionID][]int32, error) {
+// Reassignments holds the running moves, as Kafka's protocol lists them.
+type Reassignments map[PartitionID]kmsg.ListPartitionReassignmentsResponseTopicPartition
+
+// Reassignments needs Describe on the cluster.
+func (a *Admin) Reassignments(ctx context.Context) (Reassignments, error) {
 	moves, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, a.Kafka)
 	if err != nil {
 		return nil, err
 	}
-	adding := map[PartitionID][]int32{}
+	found := Reassignments{}
 	for _, t := range moves.Topics {
 		for _, p := range t.Partitions {
-			adding[PartitionID{t.Topic, p.Partition}] = p.AddingReplicas
+			found[PartitionID{t.Topic, p.Partition}] = p
 		}
 	}
-	return adding, kerr.ErrorForCode(moves.ErrorCode)
+	return found, kerr.ErrorForCode(moves.ErrorCode)
 }
 
 // DescribeTopics returns one element for each name. It needs Describe on the topics, and warns about what needs more.

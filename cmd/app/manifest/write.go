@@ -13,7 +13,6 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/skiffmq/skiff/cmd/app/text/human"
-	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -31,7 +30,7 @@ func (m *Manifest) Marshal() ([]byte, error) {
 			add(doc, k, sequence(nodes))
 		}
 	}
-	var text, file bytes.Buffer
+	var text bytes.Buffer
 	fmt.Fprintln(&text, firstLine)
 	for _, line := range m.Omitted {
 		fmt.Fprintln(&text, "# Left out:", human.Printable(line))
@@ -42,8 +41,7 @@ func (m *Manifest) Marshal() ([]byte, error) {
 		return nil, fmt.Errorf("write YAML: %w", err)
 	}
 	fmt.Fprintln(&text, lastLine)
-	_, err := text.WriteTo(output.Escape(&file))
-	return file.Bytes(), err
+	return []byte(human.PrintableText(text.String())), nil
 }
 
 func (m *Manifest) section(k Kind) (nodes []*yaml.Node) {
@@ -152,7 +150,7 @@ func nodeOf(value any) *yaml.Node {
 	}
 	n.Tag, n.Value = "!!str", fmt.Sprint(value)
 	if !plainText.MatchString(n.Value) || boolean.MatchString(n.Value) || n.Value == "<<" {
-		n.Style = yaml.DoubleQuotedStyle // only this style can have the escapes of [output.Escape]
+		n.Style = yaml.DoubleQuotedStyle // only this style can have the escapes of [human.PrintableText]
 	}
 	return n
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
-	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/principal"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -43,7 +42,7 @@ func (r *Remote) defaults(ctx context.Context) func() map[int32]plan.Defaults {
 			responses, _ := inspect.AskEach[*kmsg.DescribeConfigsResponse](ctx, a, requests)
 			for id, resp := range responses {
 				if len(resp.Resources) == 1 && resp.Resources[0].ErrorCode == 0 {
-					found[id] = synonymsOf(resp.Resources[0].Configs)
+					found[id] = inspect.SynonymsOf(resp.Resources[0])
 				}
 			}
 			return nil
@@ -53,18 +52,6 @@ func (r *Remote) defaults(ctx context.Context) func() map[int32]plan.Defaults {
 		}
 		return found
 	})
-}
-
-func synonymsOf(configs []kmsg.DescribeConfigsResponseResourceConfig) plan.Defaults {
-	d := plan.Defaults{}
-	for _, c := range configs {
-		for _, s := range c.ConfigSynonyms {
-			if s.Value != nil {
-				put(d, topicconfig.Source(s.Source), s.Name, strings.TrimSpace(*s.Value))
-			}
-		}
-	}
-	return d
 }
 
 // countRecords counts the offsets of the topics that can lose records. If a leader does not respond, the number stays

@@ -109,15 +109,23 @@ func (r *Remote) describeCluster(ctx context.Context, a *inspect.Admin) error {
 func (r *Remote) readTopics(ctx context.Context, q query) error {
 	r.Warn("through a broker, this command sees only the topics that you may describe")
 	r.state.MovesHidden = !r.rights.cluster.Has(authorizer.Describe)
-	targets := map[inspect.PartitionID][]int32{}
-	if err := r.listMoves(ctx, targets); err != nil {
+	moves := inspect.Reassignments{}
+	listMoves := func(ctx context.Context, a *inspect.Admin) error {
+		if r.state.MovesHidden {
+			return nil
+		}
+		found, err := a.Reassignments(ctx)
+		maps.Copy(moves, found)
+		return err
+	}
+	if err := r.withAdmin(ctx, listMoves); err != nil {
 		return err
 	}
 	resp, err := (&kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: !q.export}).RequestWith(ctx, r)
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(r.listMoves(ctx, targets), r.checkVisible(ctx, q)); err != nil {
+	if err := cmp.Or(r.withAdmin(ctx, listMoves), r.checkVisible(ctx, q)); err != nil {
 		return err
 	}
 	var resources []fsm.ConfigResource
@@ -131,8 +139,8 @@ func (r *Remote) readTopics(ctx context.Context, q query) error {
 			return cmp.Compare(a.Partition, b.Partition)
 		})
 		for _, p := range t.Partitions {
-			if target, moves := targets[inspect.PartitionID{Topic: name, Partition: p.Partition}]; moves {
-				p.Replicas = target
+			if move, ok := moves[inspect.PartitionID{Topic: name, Partition: p.Partition}]; ok {
+				p.Replicas = without(move.Replicas, move.RemovingReplicas...)
 			}
 			live.Partitions = append(live.Partitions,
 				manifest.Partition{Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR})
@@ -163,22 +171,6 @@ func (r *Remote) checkVisible(ctx context.Context, q query) error {
 		}
 	}
 	return nil
-}
-
-func (r *Remote) listMoves(ctx context.Context, targets map[inspect.PartitionID][]int32) error {
-	if r.state.MovesHidden {
-		return nil
-	}
-	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, r)
-	if err != nil {
-		return err
-	}
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			targets[inspect.PartitionID{Topic: t.Topic, Partition: p.Partition}] = without(p.Replicas, p.RemovingReplicas...)
-		}
-	}
-	return refusedRead("list the moves", kerr.ErrorForCode(resp.ErrorCode))
 }
 
 // readBrokerConfigs skips a listed broker that does not exist. The plan refuses it.
@@ -222,13 +214,6 @@ func (r *Remote) readGroupConfigs(ctx context.Context, q query) error {
 	return r.describeConfigs(ctx, slices.Compact(resources))
 }
 
-// ownSources has the source of the configs that a resource has itself.
-var ownSources = map[manifest.Kind]kmsg.ConfigSource{
-	manifest.Cluster: kmsg.ConfigSourceDynamicDefaultBrokerConfig,
-	manifest.Brokers: kmsg.ConfigSourceDynamicBrokerConfig,
-	manifest.Topics:  kmsg.ConfigSourceDynamicTopicConfig, manifest.Groups: kmsg.ConfigSourceGroupConfig,
-}
-
 func (r *Remote) describeConfigs(ctx context.Context, resources []fsm.ConfigResource) error {
 	for chunk := range slices.Chunk(resources, describedMax) {
 		resp, err := describeRequest(chunk...).RequestWith(ctx, r)
@@ -242,7 +227,7 @@ func (r *Remote) describeConfigs(ctx context.Context, resources []fsm.ConfigReso
 			}
 			r.state.Configs[resource] = map[string]string{}
 			for _, c := range d.Configs {
-				if c.Source == ownSources[manifest.KindOf(resource)] {
+				if c.Source == inspect.OwnSource(resource) {
 					r.state.Configs[resource][c.Name] = strings.TrimSpace(*cmp.Or(c.Value, new("")))
 				}
 			}
