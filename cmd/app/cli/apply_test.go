@@ -251,7 +251,7 @@ func TestCheckNamesWhoCausedTheDrift(t *testing.T) {
 			"topic alter orders --partitions 3":        "cannot shrink to 2", "topic delete events --yes": "create topic events",
 			"acl remove --allow-principal User:a --operation read --group billing": "to read group literal billing",
 		} {
-			time.Sleep(time.Minute)
+			time.Sleep(time.Second)
 			offset := m.Image().NextOffset()
 			m.byHand(line)
 			want = append(want, change+`|`+fmt.Sprint(offset))

@@ -119,9 +119,9 @@ func TestRandomClustersSurviveExportApplyAndUndo(t *testing.T) {
 					t.Error("the second run has changed the metadata")
 				}
 
-				time.Sleep(time.Minute)
+				time.Sleep(2 * time.Second)
 				moment := time.Now().Format(time.RFC3339)
-				time.Sleep(time.Minute)
+				time.Sleep(2 * time.Second)
 				first.changeRandomly(r, topics)
 				undo := first.tool.output(t, "export --as-of "+moment)
 				first.apply(undo, "--prune --yes", exit.CodeOK, "undelete topic "+topics[0])
