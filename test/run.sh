@@ -61,6 +61,9 @@ suite() {
 	long/journal) ## crash SEEDS=100 random stories of a journal at every write, and fail each write
 		verbose $((${SEEDS:=100} + 10))m 'JournalSurvives' ./brokerd/partlog -journal-seeds "$SEEDS"
 		;;
+	long/apply) ## export, apply and undo SEEDS=100 random clusters, and compare their exports
+		verbose $((${SEEDS:=100} + 10))m TestRandomClustersSurviveExportApplyAndUndo ./cmd/app/cli -apply-seeds "$SEEDS"
+		;;
 	long/outages) ## hold each kind of outage for 40 s under load, and check that doctor, explain and the console name it alike (needs root; RUN=disk)
 		verbose 20m TestDoctorNamesWhatMakesAClientFail ./test/faults/torture -hold 40s -outages "${RUN:-.}"
 		;;

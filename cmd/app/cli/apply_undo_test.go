@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
@@ -97,13 +98,11 @@ func (m *managed) expectExport(want string) {
 	}
 }
 
+var applySeeds = flag.Uint64("apply-seeds", 2, "number of random clusters; `make long SUITE=apply` sets it")
+
 func TestRandomClustersSurviveExportApplyAndUndo(t *testing.T) {
 	t.Parallel()
-	seeds := uint64(12)
-	if testing.Short() {
-		seeds = 2
-	}
-	for seed := range seeds {
+	for seed := range *applySeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
