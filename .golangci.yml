@@ -38,6 +38,7 @@ linters:
             - $gostd
             - github.com/skiffmq/skiff/proto/metadata
             - github.com/skiffmq/skiff/internal/invariants
+            - github.com/skiffmq/skiff/internal/pattern
             - github.com/benbjohnson/immutable
             - github.com/zeebo/xxh3
             - google.golang.org/protobuf
@@ -66,12 +67,12 @@ linters:
             - github.com/skiffmq/skiff/internal/invariants
         groups:
           list-mode: strict
-          files: ["**/brokerd/group/state/**", "**/brokerd/txn/state/**", "**/brokerd/shard/machine/**", "**/brokerd/pattern/**", "!$test"]
+          files: ["**/brokerd/group/state/**", "**/brokerd/txn/state/**", "**/brokerd/shard/machine/**", "**/internal/pattern/**", "!$test"]
           allow:
             - $gostd
             - github.com/skiffmq/skiff/brokerd/group/state/
             - github.com/skiffmq/skiff/brokerd/shard/machine
-            - github.com/skiffmq/skiff/brokerd/pattern
+            - github.com/skiffmq/skiff/internal/pattern
             - github.com/twmb/franz-go/pkg/kbin
             - github.com/skiffmq/skiff/brokerd/partlog$ # only for values that pass through to an append
             - github.com/skiffmq/skiff/brokerd/recordbatch

@@ -34,6 +34,8 @@ type Delta struct {
 	Voters []int32
 	// Marks lists the marks that were set or deleted.
 	Marks []MarkKey
+	// Mirrors lists the mirrors that were set or removed, and TopicMirrors the topics whose TopicMirror was.
+	Mirrors, TopicMirrors []string
 	// Recoveries lists the partitions whose RecoveryElection was added, updated or removed.
 	Recoveries []PartitionID
 	// Features lists the features whose level was set.

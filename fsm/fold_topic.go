@@ -121,6 +121,9 @@ func (f *fold) removeTopic(r *metadatav1.RemoveTopic) error {
 		f.setConfigs(resource, nil)
 	}
 	f.removeRecoveries(e.after)
+	if f.img.IsMirrored(e.after.name) {
+		topicMirrorTable.delete(f, e.after.name)
+	}
 	for i := range e.after.count {
 		c, at := e.after.at(i)
 		p := c.view(at, &f.buf)

@@ -12,7 +12,7 @@ import (
 // tables lists the tables in the order of a snapshot, so a new one goes to the end.
 var tables = []anyTable{
 	recoveryTable, featureTable, quotaTable, responseTable, aclTable, scramTable, tokenTable, voterTable, denialTable,
-	markTable,
+	markTable, mirrorTable, topicMirrorTable,
 }
 
 // tableMaps holds the objects of the tables in an Image.
@@ -30,6 +30,9 @@ type tableMaps struct {
 	voters    *immutable.SortedMap[int32, *QuorumVoter]
 	denials   *immutable.SortedMap[string, Denial]
 	marks     *immutable.SortedMap[MarkKey, Mark]
+	mirrors   *immutable.SortedMap[string, Mirror]
+	// topicMirrors is keyed by topic name. Invariant: the mirror exists, and so does a topic that is not promoted.
+	topicMirrors *immutable.SortedMap[string, TopicMirror]
 }
 
 // objectKind is hashed before an object's fields, so that objects of different kinds never have the same encoding. The
@@ -53,6 +56,8 @@ const (
 	voterObject
 	denialObject
 	markObject
+	mirrorObject
+	topicMirrorObject
 )
 
 // tableRecord folds a record that changes a table.
@@ -86,6 +91,12 @@ func (f *fold) tableRecord(r *metadatav1.Record) error {
 		return f.deniedCertificate(k.DeniedCertificate)
 	case *metadatav1.Record_RemoveDeniedCertificate:
 		return f.removeDeniedCertificate(k.RemoveDeniedCertificate)
+	case *metadatav1.Record_Mirror:
+		return f.mirror(k.Mirror)
+	case *metadatav1.Record_RemoveMirror:
+		return f.removeMirror(k.RemoveMirror)
+	case *metadatav1.Record_TopicMirror:
+		return f.topicMirror(k.TopicMirror)
 	default:
 		return violation(0, "record", "unknown record kind")
 	}

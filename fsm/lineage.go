@@ -227,13 +227,17 @@ func StartLineage(img *Image, b LineageParams) (*Image, error) {
 			return nil, fmt.Errorf("start lineage: %w", err)
 		}
 	}
-	// Configs, quotas, features, security objects, marks and stored responses are kept.
+	// Configs, quotas, features, security objects, marks, mirrors and stored responses are kept.
 	next := *img
 	next.guard = g
 	built := a.image(g, sum{})
 	next.brokers, next.recoveries = built.brokers, built.recoveries
 	next.controllers, next.voters = built.controllers, built.voters
 	next.topics, next.names, next.index = built.topics, built.names, built.index
+	for m := range img.Mirrors() {
+		m.Paused = true // the snapshot may be older than a promotion
+		next.mirrors = next.mirrors.Set(m.Name, m)
+	}
 	next.objects = next.sumObjects()
 	next.seal()
 	return &next, nil

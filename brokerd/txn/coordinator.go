@@ -17,12 +17,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/group"
-	"github.com/skiffmq/skiff/brokerd/pattern"
 	"github.com/skiffmq/skiff/brokerd/shard"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/brokerd/txn/state"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/loglimit"
+	"github.com/skiffmq/skiff/internal/pattern"
 )
 
 const (

@@ -174,6 +174,8 @@ type Settings struct {
 	LeaderThrottled, FollowerThrottled ReplicaList
 	// UncleanLeaderElection allows the controller to elect a replica outside the ISR automatically.
 	UncleanLeaderElection bool
+	// Mirrored is no config. It is true while the topic follows another cluster, and so refuses producers.
+	Mirrored bool
 }
 
 // Of returns the settings of a topic. It is too slow to call for every request: cache the result until a delta reports
@@ -200,6 +202,7 @@ func Of(img *fsm.Image, static Static, topic string) Settings {
 		LeaderThrottled:       replicaList(img, static, topic, LeaderThrottledReplicas),
 		FollowerThrottled:     replicaList(img, static, topic, FollowerThrottledReplicas),
 		UncleanLeaderElection: UncleanLeaderElection(img, static, topic),
+		Mirrored:              img.IsMirrored(topic),
 	}
 	s.Durable = s.FlushMessages == 1 || s.FlushInterval == 0
 	if n := number(MaxDecompressedMessageBytes); n < javaArrayMax {

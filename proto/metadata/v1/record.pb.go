@@ -643,6 +643,9 @@ type Record struct {
 	//	*Record_DeniedCertificate
 	//	*Record_RemoveDeniedCertificate
 	//	*Record_BalanceMark
+	//	*Record_Mirror
+	//	*Record_RemoveMirror
+	//	*Record_TopicMirror
 	Kind          isRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -937,6 +940,33 @@ func (x *Record) GetBalanceMark() *BalanceMark {
 	return nil
 }
 
+func (x *Record) GetMirror() *Mirror {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_Mirror); ok {
+			return x.Mirror
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetRemoveMirror() *RemoveMirror {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_RemoveMirror); ok {
+			return x.RemoveMirror
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetTopicMirror() *TopicMirror {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_TopicMirror); ok {
+			return x.TopicMirror
+		}
+	}
+	return nil
+}
+
 type isRecord_Kind interface {
 	isRecord_Kind()
 }
@@ -1081,6 +1111,21 @@ type Record_BalanceMark struct {
 	BalanceMark *BalanceMark `protobuf:"bytes,30,opt,name=balance_mark,json=balanceMark,proto3,oneof"`
 }
 
+type Record_Mirror struct {
+	// mirror: see Mirror.
+	Mirror *Mirror `protobuf:"bytes,31,opt,name=mirror,proto3,oneof"`
+}
+
+type Record_RemoveMirror struct {
+	// remove_mirror: see RemoveMirror.
+	RemoveMirror *RemoveMirror `protobuf:"bytes,32,opt,name=remove_mirror,json=removeMirror,proto3,oneof"`
+}
+
+type Record_TopicMirror struct {
+	// topic_mirror: see TopicMirror.
+	TopicMirror *TopicMirror `protobuf:"bytes,33,opt,name=topic_mirror,json=topicMirror,proto3,oneof"`
+}
+
 func (*Record_PartitionChange) isRecord_Kind() {}
 
 func (*Record_Partition) isRecord_Kind() {}
@@ -1136,6 +1181,12 @@ func (*Record_DeniedCertificate) isRecord_Kind() {}
 func (*Record_RemoveDeniedCertificate) isRecord_Kind() {}
 
 func (*Record_BalanceMark) isRecord_Kind() {}
+
+func (*Record_Mirror) isRecord_Kind() {}
+
+func (*Record_RemoveMirror) isRecord_Kind() {}
+
+func (*Record_TopicMirror) isRecord_Kind() {}
 
 // BrokerIDs wraps a list of broker ids, so that an absent list differs from an empty one.
 type BrokerIDs struct {
@@ -3782,6 +3833,236 @@ func (x *BalanceMark) GetByOperator() bool {
 	return false
 }
 
+// Mirror creates or replaces a mirror, through which the brokers copy topics of another cluster. The address of that
+// cluster and the credentials are in a file on each broker, so that they stay out of the history and of snapshots.
+type Mirror struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// name has the characters of a topic name. The file is NAME.properties in mirror.config.dir.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// source_cluster_id is the id of the other cluster. The brokers copy from no cluster with another id.
+	SourceClusterId string `protobuf:"bytes,2,opt,name=source_cluster_id,json=sourceClusterId,proto3" json:"source_cluster_id,omitempty"`
+	// topics is a regular expression (RE2) for the whole names of the topics to copy.
+	Topics string `protobuf:"bytes,3,opt,name=topics,proto3" json:"topics,omitempty"`
+	// exclude_topics is one for the names to leave out. It may be empty.
+	ExcludeTopics string `protobuf:"bytes,4,opt,name=exclude_topics,json=excludeTopics,proto3" json:"exclude_topics,omitempty"`
+	// groups is one for the groups whose offsets are copied. It is empty for none.
+	Groups string `protobuf:"bytes,5,opt,name=groups,proto3" json:"groups,omitempty"`
+	// bytes_per_second limits what each broker copies. 0 means no limit.
+	BytesPerSecond int64 `protobuf:"varint,6,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	// paused stops all copying.
+	Paused        bool `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mirror) Reset() {
+	*x = Mirror{}
+	mi := &file_metadata_v1_record_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mirror) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mirror) ProtoMessage() {}
+
+func (x *Mirror) ProtoReflect() protoreflect.Message {
+	mi := &file_metadata_v1_record_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
+func (*Mirror) Descriptor() ([]byte, []int) {
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *Mirror) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Mirror) GetSourceClusterId() string {
+	if x != nil {
+		return x.SourceClusterId
+	}
+	return ""
+}
+
+func (x *Mirror) GetTopics() string {
+	if x != nil {
+		return x.Topics
+	}
+	return ""
+}
+
+func (x *Mirror) GetExcludeTopics() string {
+	if x != nil {
+		return x.ExcludeTopics
+	}
+	return ""
+}
+
+func (x *Mirror) GetGroups() string {
+	if x != nil {
+		return x.Groups
+	}
+	return ""
+}
+
+func (x *Mirror) GetBytesPerSecond() int64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *Mirror) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+// RemoveMirror deletes a mirror and its TopicMirror records. All of them must be promoted.
+type RemoveMirror struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// name of the Mirror.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveMirror) Reset() {
+	*x = RemoveMirror{}
+	mi := &file_metadata_v1_record_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveMirror) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveMirror) ProtoMessage() {}
+
+func (x *RemoveMirror) ProtoReflect() protoreflect.Message {
+	mi := &file_metadata_v1_record_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveMirror.ProtoReflect.Descriptor instead.
+func (*RemoveMirror) Descriptor() ([]byte, []int) {
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *RemoveMirror) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// TopicMirror marks a topic as the copy of the source's topic of the same name, or promotes it. RemoveTopic deletes it,
+// unless it is promoted.
+type TopicMirror struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// mirror is the name of the Mirror.
+	Mirror string `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// topic is the name of the topic.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// topic_id of the topic in this cluster (16 bytes).
+	TopicId []byte `protobuf:"bytes,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// source_topic_id (16 bytes) is empty if the source has no topic ids.
+	SourceTopicId []byte `protobuf:"bytes,4,opt,name=source_topic_id,json=sourceTopicId,proto3" json:"source_topic_id,omitempty"`
+	// promoted means that the topic is an ordinary one now, and that its name is not mirrored again.
+	Promoted      bool `protobuf:"varint,5,opt,name=promoted,proto3" json:"promoted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicMirror) Reset() {
+	*x = TopicMirror{}
+	mi := &file_metadata_v1_record_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicMirror) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicMirror) ProtoMessage() {}
+
+func (x *TopicMirror) ProtoReflect() protoreflect.Message {
+	mi := &file_metadata_v1_record_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicMirror.ProtoReflect.Descriptor instead.
+func (*TopicMirror) Descriptor() ([]byte, []int) {
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *TopicMirror) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *TopicMirror) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *TopicMirror) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *TopicMirror) GetSourceTopicId() []byte {
+	if x != nil {
+		return x.SourceTopicId
+	}
+	return nil
+}
+
+func (x *TopicMirror) GetPromoted() bool {
+	if x != nil {
+		return x.Promoted
+	}
+	return false
+}
+
 var File_metadata_v1_record_proto protoreflect.FileDescriptor
 
 const file_metadata_v1_record_proto_rawDesc = "" +
@@ -3821,7 +4102,7 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\frequest_kind\x18\x03 \x01(\tR\vrequestKind\"0\n" +
 	"\x06Reason\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"\xd3\x10\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\x83\x12\n" +
 	"\x06Record\x12I\n" +
 	"\x10partition_change\x18\x01 \x01(\v2\x1c.metadata.v1.PartitionChangeH\x00R\x0fpartitionChange\x126\n" +
 	"\tpartition\x18\x02 \x01(\v2\x16.metadata.v1.PartitionH\x00R\tpartition\x12*\n" +
@@ -3851,7 +4132,10 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\fquorum_voter\x18\x1b \x01(\v2\x18.metadata.v1.QuorumVoterH\x00R\vquorumVoter\x12O\n" +
 	"\x12denied_certificate\x18\x1c \x01(\v2\x1e.metadata.v1.DeniedCertificateH\x00R\x11deniedCertificate\x12b\n" +
 	"\x19remove_denied_certificate\x18\x1d \x01(\v2$.metadata.v1.RemoveDeniedCertificateH\x00R\x17removeDeniedCertificate\x12=\n" +
-	"\fbalance_mark\x18\x1e \x01(\v2\x18.metadata.v1.BalanceMarkH\x00R\vbalanceMarkB\x06\n" +
+	"\fbalance_mark\x18\x1e \x01(\v2\x18.metadata.v1.BalanceMarkH\x00R\vbalanceMark\x12-\n" +
+	"\x06mirror\x18\x1f \x01(\v2\x13.metadata.v1.MirrorH\x00R\x06mirror\x12@\n" +
+	"\rremove_mirror\x18  \x01(\v2\x19.metadata.v1.RemoveMirrorH\x00R\fremoveMirror\x12=\n" +
+	"\ftopic_mirror\x18! \x01(\v2\x18.metadata.v1.TopicMirrorH\x00R\vtopicMirrorB\x06\n" +
 	"\x04kind\"\x1d\n" +
 	"\tBrokerIDs\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x05R\x03ids\"$\n" +
@@ -4081,7 +4365,23 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12)\n" +
 	"\x10keep_certificate\x18\x06 \x01(\bR\x0fkeepCertificate\x12\x1f\n" +
 	"\vby_operator\x18\a \x01(\bR\n" +
-	"byOperator*Z\n" +
+	"byOperator\"\xe1\x01\n" +
+	"\x06Mirror\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
+	"\x11source_cluster_id\x18\x02 \x01(\tR\x0fsourceClusterId\x12\x16\n" +
+	"\x06topics\x18\x03 \x01(\tR\x06topics\x12%\n" +
+	"\x0eexclude_topics\x18\x04 \x01(\tR\rexcludeTopics\x12\x16\n" +
+	"\x06groups\x18\x05 \x01(\tR\x06groups\x12(\n" +
+	"\x10bytes_per_second\x18\x06 \x01(\x03R\x0ebytesPerSecond\x12\x16\n" +
+	"\x06paused\x18\a \x01(\bR\x06paused\"\"\n" +
+	"\fRemoveMirror\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x9a\x01\n" +
+	"\vTopicMirror\x12\x16\n" +
+	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x19\n" +
+	"\btopic_id\x18\x03 \x01(\fR\atopicId\x12&\n" +
+	"\x0fsource_topic_id\x18\x04 \x01(\fR\rsourceTopicId\x12\x1a\n" +
+	"\bpromoted\x18\x05 \x01(\bR\bpromoted*Z\n" +
 	"\n" +
 	"BrokerHold\x12\x1b\n" +
 	"\x17BROKER_HOLD_UNSPECIFIED\x10\x00\x12\x17\n" +
@@ -4113,7 +4413,7 @@ func file_metadata_v1_record_proto_rawDescGZIP() []byte {
 }
 
 var file_metadata_v1_record_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_metadata_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_metadata_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_metadata_v1_record_proto_goTypes = []any{
 	(BrokerHold)(0),                   // 0: metadata.v1.BrokerHold
 	(ConfigResourceType)(0),           // 1: metadata.v1.ConfigResourceType
@@ -4159,6 +4459,9 @@ var file_metadata_v1_record_proto_goTypes = []any{
 	(*DeniedCertificate)(nil),         // 41: metadata.v1.DeniedCertificate
 	(*RemoveDeniedCertificate)(nil),   // 42: metadata.v1.RemoveDeniedCertificate
 	(*BalanceMark)(nil),               // 43: metadata.v1.BalanceMark
+	(*Mirror)(nil),                    // 44: metadata.v1.Mirror
+	(*RemoveMirror)(nil),              // 45: metadata.v1.RemoveMirror
+	(*TopicMirror)(nil),               // 46: metadata.v1.TopicMirror
 }
 var file_metadata_v1_record_proto_depIdxs = []int32{
 	3,  // 0: metadata.v1.Envelope.lineage:type_name -> metadata.v1.LineageID
@@ -4194,34 +4497,37 @@ var file_metadata_v1_record_proto_depIdxs = []int32{
 	41, // 30: metadata.v1.Record.denied_certificate:type_name -> metadata.v1.DeniedCertificate
 	42, // 31: metadata.v1.Record.remove_denied_certificate:type_name -> metadata.v1.RemoveDeniedCertificate
 	43, // 32: metadata.v1.Record.balance_mark:type_name -> metadata.v1.BalanceMark
-	10, // 33: metadata.v1.PartitionChange.isr:type_name -> metadata.v1.BrokerIDs
-	10, // 34: metadata.v1.PartitionChange.replicas:type_name -> metadata.v1.BrokerIDs
-	10, // 35: metadata.v1.PartitionChange.removing_replicas:type_name -> metadata.v1.BrokerIDs
-	10, // 36: metadata.v1.PartitionChange.adding_replicas:type_name -> metadata.v1.BrokerIDs
-	10, // 37: metadata.v1.PartitionChange.eligible_leader_replicas:type_name -> metadata.v1.BrokerIDs
-	10, // 38: metadata.v1.PartitionChange.last_known_elr:type_name -> metadata.v1.BrokerIDs
-	11, // 39: metadata.v1.PartitionChange.directories:type_name -> metadata.v1.DirectoryIDs
-	16, // 40: metadata.v1.RegisterBroker.listeners:type_name -> metadata.v1.Listener
-	17, // 41: metadata.v1.RegisterBroker.features:type_name -> metadata.v1.Feature
-	0,  // 42: metadata.v1.RegisterBroker.hold:type_name -> metadata.v1.BrokerHold
-	11, // 43: metadata.v1.BrokerRegistrationChange.directories:type_name -> metadata.v1.DirectoryIDs
-	11, // 44: metadata.v1.BrokerRegistrationChange.cordoned_directories:type_name -> metadata.v1.DirectoryIDs
-	0,  // 45: metadata.v1.BrokerRegistrationChange.hold:type_name -> metadata.v1.BrokerHold
-	11, // 46: metadata.v1.BrokerRegistrationChange.unwritable_directories:type_name -> metadata.v1.DirectoryIDs
-	1,  // 47: metadata.v1.Config.resource_type:type_name -> metadata.v1.ConfigResourceType
-	16, // 48: metadata.v1.ControllerRegistered.listeners:type_name -> metadata.v1.Listener
-	17, // 49: metadata.v1.ControllerRegistered.features:type_name -> metadata.v1.Feature
-	3,  // 50: metadata.v1.LineageStarted.lineage:type_name -> metadata.v1.LineageID
-	4,  // 51: metadata.v1.LineageStarted.ancestors:type_name -> metadata.v1.LineageAncestor
-	29, // 52: metadata.v1.RecoveryElected.late:type_name -> metadata.v1.LateInventory
-	33, // 53: metadata.v1.ClientQuota.entity:type_name -> metadata.v1.QuotaEntity
-	37, // 54: metadata.v1.DelegationToken.credentials:type_name -> metadata.v1.UserScramCredential
-	2,  // 55: metadata.v1.BalanceMark.kind:type_name -> metadata.v1.MarkKind
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	44, // 33: metadata.v1.Record.mirror:type_name -> metadata.v1.Mirror
+	45, // 34: metadata.v1.Record.remove_mirror:type_name -> metadata.v1.RemoveMirror
+	46, // 35: metadata.v1.Record.topic_mirror:type_name -> metadata.v1.TopicMirror
+	10, // 36: metadata.v1.PartitionChange.isr:type_name -> metadata.v1.BrokerIDs
+	10, // 37: metadata.v1.PartitionChange.replicas:type_name -> metadata.v1.BrokerIDs
+	10, // 38: metadata.v1.PartitionChange.removing_replicas:type_name -> metadata.v1.BrokerIDs
+	10, // 39: metadata.v1.PartitionChange.adding_replicas:type_name -> metadata.v1.BrokerIDs
+	10, // 40: metadata.v1.PartitionChange.eligible_leader_replicas:type_name -> metadata.v1.BrokerIDs
+	10, // 41: metadata.v1.PartitionChange.last_known_elr:type_name -> metadata.v1.BrokerIDs
+	11, // 42: metadata.v1.PartitionChange.directories:type_name -> metadata.v1.DirectoryIDs
+	16, // 43: metadata.v1.RegisterBroker.listeners:type_name -> metadata.v1.Listener
+	17, // 44: metadata.v1.RegisterBroker.features:type_name -> metadata.v1.Feature
+	0,  // 45: metadata.v1.RegisterBroker.hold:type_name -> metadata.v1.BrokerHold
+	11, // 46: metadata.v1.BrokerRegistrationChange.directories:type_name -> metadata.v1.DirectoryIDs
+	11, // 47: metadata.v1.BrokerRegistrationChange.cordoned_directories:type_name -> metadata.v1.DirectoryIDs
+	0,  // 48: metadata.v1.BrokerRegistrationChange.hold:type_name -> metadata.v1.BrokerHold
+	11, // 49: metadata.v1.BrokerRegistrationChange.unwritable_directories:type_name -> metadata.v1.DirectoryIDs
+	1,  // 50: metadata.v1.Config.resource_type:type_name -> metadata.v1.ConfigResourceType
+	16, // 51: metadata.v1.ControllerRegistered.listeners:type_name -> metadata.v1.Listener
+	17, // 52: metadata.v1.ControllerRegistered.features:type_name -> metadata.v1.Feature
+	3,  // 53: metadata.v1.LineageStarted.lineage:type_name -> metadata.v1.LineageID
+	4,  // 54: metadata.v1.LineageStarted.ancestors:type_name -> metadata.v1.LineageAncestor
+	29, // 55: metadata.v1.RecoveryElected.late:type_name -> metadata.v1.LateInventory
+	33, // 56: metadata.v1.ClientQuota.entity:type_name -> metadata.v1.QuotaEntity
+	37, // 57: metadata.v1.DelegationToken.credentials:type_name -> metadata.v1.UserScramCredential
+	2,  // 58: metadata.v1.BalanceMark.kind:type_name -> metadata.v1.MarkKind
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_metadata_v1_record_proto_init() }
@@ -4259,6 +4565,9 @@ func file_metadata_v1_record_proto_init() {
 		(*Record_DeniedCertificate)(nil),
 		(*Record_RemoveDeniedCertificate)(nil),
 		(*Record_BalanceMark)(nil),
+		(*Record_Mirror)(nil),
+		(*Record_RemoveMirror)(nil),
+		(*Record_TopicMirror)(nil),
 	}
 	file_metadata_v1_record_proto_msgTypes[12].OneofWrappers = []any{}
 	file_metadata_v1_record_proto_msgTypes[15].OneofWrappers = []any{}
@@ -4272,7 +4581,7 @@ func file_metadata_v1_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metadata_v1_record_proto_rawDesc), len(file_metadata_v1_record_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   41,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

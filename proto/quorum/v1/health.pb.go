@@ -21,6 +21,114 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// MirrorCause classifies a MirrorProblem. A lower number is more important.
+type MirrorCause int32
+
+const (
+	MirrorCause_MIRROR_CAUSE_UNSPECIFIED MirrorCause = 0
+	// The broker cannot use the mirror's file in mirror.config.dir.
+	MirrorCause_MIRROR_CAUSE_FILE MirrorCause = 1
+	// The address in that file leads to another cluster, or to one that is too old.
+	MirrorCause_MIRROR_CAUSE_WRONG_CLUSTER MirrorCause = 2
+	// The source cannot be reached, refuses the login, or returns an error.
+	MirrorCause_MIRROR_CAUSE_SOURCE MirrorCause = 3
+	// Stopped: the source has lost or changed records that were copied.
+	MirrorCause_MIRROR_CAUSE_DIVERGED MirrorCause = 4
+	// Stopped: the source's topic has another id, so it was deleted and created again.
+	MirrorCause_MIRROR_CAUSE_RECREATED MirrorCause = 5
+	// Stopped: the source no longer has the topic or the partition.
+	MirrorCause_MIRROR_CAUSE_DELETED MirrorCause = 6
+	// Stopped: the source's next batch is corrupt, too large, or in the format v0 or v1.
+	MirrorCause_MIRROR_CAUSE_BAD_BATCH MirrorCause = 7
+	// The source denies a right that the mirror needs.
+	MirrorCause_MIRROR_CAUSE_DENIED MirrorCause = 8
+	// A topic that does not follow the mirror has the name of one that should.
+	MirrorCause_MIRROR_CAUSE_NAME_TAKEN MirrorCause = 9
+	// The controller has not created or changed a topic.
+	MirrorCause_MIRROR_CAUSE_TOPIC_REFUSED MirrorCause = 10
+	// A disk of the ISR is nearly full.
+	MirrorCause_MIRROR_CAUSE_NO_SPACE MirrorCause = 11
+	// The partition cannot take records here, for example because its ISR is too small.
+	MirrorCause_MIRROR_CAUSE_LOCAL MirrorCause = 12
+	// The source has deleted records before they were copied. The partition goes on after them.
+	MirrorCause_MIRROR_CAUSE_SKIPPED MirrorCause = 13
+	// An open transaction on the source hides the later records.
+	MirrorCause_MIRROR_CAUSE_OPEN_TRANSACTION MirrorCause = 14
+	// The offsets of a group cannot be copied.
+	MirrorCause_MIRROR_CAUSE_GROUP_OFFSETS MirrorCause = 15
+	// A group has offsets that were committed here, and still commits on the source.
+	MirrorCause_MIRROR_CAUSE_GROUP_ON_BOTH_SIDES MirrorCause = 16
+)
+
+// Enum value maps for MirrorCause.
+var (
+	MirrorCause_name = map[int32]string{
+		0:  "MIRROR_CAUSE_UNSPECIFIED",
+		1:  "MIRROR_CAUSE_FILE",
+		2:  "MIRROR_CAUSE_WRONG_CLUSTER",
+		3:  "MIRROR_CAUSE_SOURCE",
+		4:  "MIRROR_CAUSE_DIVERGED",
+		5:  "MIRROR_CAUSE_RECREATED",
+		6:  "MIRROR_CAUSE_DELETED",
+		7:  "MIRROR_CAUSE_BAD_BATCH",
+		8:  "MIRROR_CAUSE_DENIED",
+		9:  "MIRROR_CAUSE_NAME_TAKEN",
+		10: "MIRROR_CAUSE_TOPIC_REFUSED",
+		11: "MIRROR_CAUSE_NO_SPACE",
+		12: "MIRROR_CAUSE_LOCAL",
+		13: "MIRROR_CAUSE_SKIPPED",
+		14: "MIRROR_CAUSE_OPEN_TRANSACTION",
+		15: "MIRROR_CAUSE_GROUP_OFFSETS",
+		16: "MIRROR_CAUSE_GROUP_ON_BOTH_SIDES",
+	}
+	MirrorCause_value = map[string]int32{
+		"MIRROR_CAUSE_UNSPECIFIED":         0,
+		"MIRROR_CAUSE_FILE":                1,
+		"MIRROR_CAUSE_WRONG_CLUSTER":       2,
+		"MIRROR_CAUSE_SOURCE":              3,
+		"MIRROR_CAUSE_DIVERGED":            4,
+		"MIRROR_CAUSE_RECREATED":           5,
+		"MIRROR_CAUSE_DELETED":             6,
+		"MIRROR_CAUSE_BAD_BATCH":           7,
+		"MIRROR_CAUSE_DENIED":              8,
+		"MIRROR_CAUSE_NAME_TAKEN":          9,
+		"MIRROR_CAUSE_TOPIC_REFUSED":       10,
+		"MIRROR_CAUSE_NO_SPACE":            11,
+		"MIRROR_CAUSE_LOCAL":               12,
+		"MIRROR_CAUSE_SKIPPED":             13,
+		"MIRROR_CAUSE_OPEN_TRANSACTION":    14,
+		"MIRROR_CAUSE_GROUP_OFFSETS":       15,
+		"MIRROR_CAUSE_GROUP_ON_BOTH_SIDES": 16,
+	}
+)
+
+func (x MirrorCause) Enum() *MirrorCause {
+	p := new(MirrorCause)
+	*p = x
+	return p
+}
+
+func (x MirrorCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MirrorCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorum_v1_health_proto_enumTypes[0].Descriptor()
+}
+
+func (MirrorCause) Type() protoreflect.EnumType {
+	return &file_quorum_v1_health_proto_enumTypes[0]
+}
+
+func (x MirrorCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MirrorCause.Descriptor instead.
+func (MirrorCause) EnumDescriptor() ([]byte, []int) {
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{0}
+}
+
 // DirectoryState says whether a log directory works.
 type DirectoryState int32
 
@@ -64,11 +172,11 @@ func (x DirectoryState) String() string {
 }
 
 func (DirectoryState) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorum_v1_health_proto_enumTypes[0].Descriptor()
+	return file_quorum_v1_health_proto_enumTypes[1].Descriptor()
 }
 
 func (DirectoryState) Type() protoreflect.EnumType {
-	return &file_quorum_v1_health_proto_enumTypes[0]
+	return &file_quorum_v1_health_proto_enumTypes[1]
 }
 
 func (x DirectoryState) Number() protoreflect.EnumNumber {
@@ -77,7 +185,7 @@ func (x DirectoryState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DirectoryState.Descriptor instead.
 func (DirectoryState) EnumDescriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{0}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{1}
 }
 
 // FetchStep is the step of replication that fails.
@@ -124,11 +232,11 @@ func (x FetchStep) String() string {
 }
 
 func (FetchStep) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorum_v1_health_proto_enumTypes[1].Descriptor()
+	return file_quorum_v1_health_proto_enumTypes[2].Descriptor()
 }
 
 func (FetchStep) Type() protoreflect.EnumType {
-	return &file_quorum_v1_health_proto_enumTypes[1]
+	return &file_quorum_v1_health_proto_enumTypes[2]
 }
 
 func (x FetchStep) Number() protoreflect.EnumNumber {
@@ -137,7 +245,7 @@ func (x FetchStep) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FetchStep.Descriptor instead.
 func (FetchStep) EnumDescriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{1}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{2}
 }
 
 // ReportHealthRequest carries one report.
@@ -417,8 +525,10 @@ type BrokerHealth struct {
 	Refusals []*Refusal `protobuf:"bytes,27,rep,name=refusals,proto3" json:"refusals,omitempty"`
 	// refusals_omitted counts the reasons that did not fit into the report.
 	RefusalsOmitted int32 `protobuf:"varint,28,opt,name=refusals_omitted,json=refusalsOmitted,proto3" json:"refusals_omitted,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// mirrors has one entry for each mirror, sorted by name.
+	Mirrors       []*MirrorHealth `protobuf:"bytes,29,rep,name=mirrors,proto3" json:"mirrors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BrokerHealth) Reset() {
@@ -563,6 +673,276 @@ func (x *BrokerHealth) GetRefusalsOmitted() int32 {
 	return 0
 }
 
+func (x *BrokerHealth) GetMirrors() []*MirrorHealth {
+	if x != nil {
+		return x.Mirrors
+	}
+	return nil
+}
+
+// MirrorHealth describes one mirror on one broker. The numbers cover the mirrored partitions that the broker leads.
+type MirrorHealth struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// name of the mirror.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// contact_age_ms is the time since the last response of the source, or -1 if there was none.
+	ContactAgeMs int64 `protobuf:"varint,2,opt,name=contact_age_ms,json=contactAgeMs,proto3" json:"contact_age_ms,omitempty"`
+	// copying counts the partitions that follow the source.
+	Copying int32 `protobuf:"varint,3,opt,name=copying,proto3" json:"copying,omitempty"`
+	// waiting counts those that will continue by themselves, and those of a paused mirror.
+	Waiting int32 `protobuf:"varint,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// stopped counts those that need an operator.
+	Stopped int32 `protobuf:"varint,5,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// unmeasured counts the partitions whose lag is unknown, because the source has not described them yet.
+	Unmeasured int32 `protobuf:"varint,6,opt,name=unmeasured,proto3" json:"unmeasured,omitempty"`
+	// lag_records is the sum of the offsets that remain to be copied, as of the last contact.
+	LagRecords int64 `protobuf:"varint,7,opt,name=lag_records,json=lagRecords,proto3" json:"lag_records,omitempty"`
+	// lag_ms is the largest age of a partition's copy: it may lack the records of the last lag_ms.
+	LagMs int64 `protobuf:"varint,8,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
+	// lag_partition is the partition with that lag, such as orders-0.
+	LagPartition string `protobuf:"bytes,9,opt,name=lag_partition,json=lagPartition,proto3" json:"lag_partition,omitempty"`
+	// lag_bytes estimates the size of lag_records from the records that were copied.
+	LagBytes int64 `protobuf:"varint,10,opt,name=lag_bytes,json=lagBytes,proto3" json:"lag_bytes,omitempty"`
+	// size_bytes of the logs.
+	SizeBytes int64 `protobuf:"varint,11,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// bytes_per_second is the recent rate of copying.
+	BytesPerSecond int64 `protobuf:"varint,12,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	// problems lists the most important ones first.
+	Problems []*MirrorProblem `protobuf:"bytes,13,rep,name=problems,proto3" json:"problems,omitempty"`
+	// problems_omitted counts those that did not fit into the report.
+	ProblemsOmitted int32 `protobuf:"varint,14,opt,name=problems_omitted,json=problemsOmitted,proto3" json:"problems_omitted,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *MirrorHealth) Reset() {
+	*x = MirrorHealth{}
+	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorHealth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorHealth) ProtoMessage() {}
+
+func (x *MirrorHealth) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorHealth.ProtoReflect.Descriptor instead.
+func (*MirrorHealth) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *MirrorHealth) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MirrorHealth) GetContactAgeMs() int64 {
+	if x != nil {
+		return x.ContactAgeMs
+	}
+	return 0
+}
+
+func (x *MirrorHealth) GetCopying() int32 {
+	if x != nil {
+		return x.Copying
+	}
+	return 0
+}
+
+func (x *MirrorHealth) GetWaiting() int32 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
+}
+
+func (x *MirrorHealth) GetStopped() int32 {
+	if x != nil {
+		return x.Stopped
+	}
+	return 0
+}
+
+func (x *MirrorHealth) GetUnmeasured() int32 {
+	if x != nil {
+		return x.Unmeasured
+	}
+	return 0
+}
+
+func (x *MirrorHealth) GetLagRecords() int64 {
+	if x != nil {
+		return x.LagRecords
+	}
+	return 0
+}
+
+func (x *MirrorHealth) GetLagMs() int64 {
+	if x != nil {
+		return x.LagMs
+	}
+	return 0
+}
+
+func (x *MirrorHealth) GetLagPartition() string {
+	if x != nil {
+		return x.LagPartition
+	}
+	return ""
+}
+
+func (x *MirrorHealth) GetLagBytes() int64 {
+	if x != nil {
+		return x.LagBytes
+	}
+	return 0
+}
+
+func (x *MirrorHealth) GetSizeBytes() int64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *MirrorHealth) GetBytesPerSecond() int64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *MirrorHealth) GetProblems() []*MirrorProblem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *MirrorHealth) GetProblemsOmitted() int32 {
+	if x != nil {
+		return x.ProblemsOmitted
+	}
+	return 0
+}
+
+// MirrorProblem is one cause in one topic, in one group, or in the whole mirror.
+type MirrorProblem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// cause of the problem.
+	Cause MirrorCause `protobuf:"varint,1,opt,name=cause,proto3,enum=quorum.v1.MirrorCause" json:"cause,omitempty"`
+	// topic is the topic's name, or empty.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// partitions counts the partitions of the topic that have the problem. It is 0 if it is not about partitions.
+	Partitions int32 `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// partition_id is the first of them.
+	PartitionId int32 `protobuf:"varint,4,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	// group is the group's id, or empty.
+	Group string `protobuf:"bytes,5,opt,name=group,proto3" json:"group,omitempty"`
+	// detail says what happened, with the values.
+	Detail string `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"`
+	// duration_ms is the time since the problem began.
+	DurationMs    int64 `protobuf:"varint,7,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorProblem) Reset() {
+	*x = MirrorProblem{}
+	mi := &file_quorum_v1_health_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorProblem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorProblem) ProtoMessage() {}
+
+func (x *MirrorProblem) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_health_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorProblem.ProtoReflect.Descriptor instead.
+func (*MirrorProblem) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MirrorProblem) GetCause() MirrorCause {
+	if x != nil {
+		return x.Cause
+	}
+	return MirrorCause_MIRROR_CAUSE_UNSPECIFIED
+}
+
+func (x *MirrorProblem) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *MirrorProblem) GetPartitions() int32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *MirrorProblem) GetPartitionId() int32 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *MirrorProblem) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *MirrorProblem) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *MirrorProblem) GetDurationMs() int64 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
 // Refusal describes the recent events of one reason. Its texts are printable.
 type Refusal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -598,7 +978,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	mi := &file_quorum_v1_health_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -610,7 +990,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	mi := &file_quorum_v1_health_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -623,7 +1003,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{6}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Refusal) GetReason() string {
@@ -736,7 +1116,7 @@ type BrokerTraffic struct {
 
 func (x *BrokerTraffic) Reset() {
 	*x = BrokerTraffic{}
-	mi := &file_quorum_v1_health_proto_msgTypes[7]
+	mi := &file_quorum_v1_health_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -748,7 +1128,7 @@ func (x *BrokerTraffic) String() string {
 func (*BrokerTraffic) ProtoMessage() {}
 
 func (x *BrokerTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[7]
+	mi := &file_quorum_v1_health_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -761,7 +1141,7 @@ func (x *BrokerTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerTraffic.ProtoReflect.Descriptor instead.
 func (*BrokerTraffic) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{7}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *BrokerTraffic) GetConnections() int32 {
@@ -820,7 +1200,7 @@ type OldTransaction struct {
 
 func (x *OldTransaction) Reset() {
 	*x = OldTransaction{}
-	mi := &file_quorum_v1_health_proto_msgTypes[8]
+	mi := &file_quorum_v1_health_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -832,7 +1212,7 @@ func (x *OldTransaction) String() string {
 func (*OldTransaction) ProtoMessage() {}
 
 func (x *OldTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[8]
+	mi := &file_quorum_v1_health_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -845,7 +1225,7 @@ func (x *OldTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldTransaction.ProtoReflect.Descriptor instead.
 func (*OldTransaction) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{8}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OldTransaction) GetTopic() string {
@@ -919,7 +1299,7 @@ type DirectoryHealth struct {
 
 func (x *DirectoryHealth) Reset() {
 	*x = DirectoryHealth{}
-	mi := &file_quorum_v1_health_proto_msgTypes[9]
+	mi := &file_quorum_v1_health_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -931,7 +1311,7 @@ func (x *DirectoryHealth) String() string {
 func (*DirectoryHealth) ProtoMessage() {}
 
 func (x *DirectoryHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[9]
+	mi := &file_quorum_v1_health_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -944,7 +1324,7 @@ func (x *DirectoryHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectoryHealth.ProtoReflect.Descriptor instead.
 func (*DirectoryHealth) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{9}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DirectoryHealth) GetPath() string {
@@ -1030,7 +1410,7 @@ type TopicSize struct {
 
 func (x *TopicSize) Reset() {
 	*x = TopicSize{}
-	mi := &file_quorum_v1_health_proto_msgTypes[10]
+	mi := &file_quorum_v1_health_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1422,7 @@ func (x *TopicSize) String() string {
 func (*TopicSize) ProtoMessage() {}
 
 func (x *TopicSize) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[10]
+	mi := &file_quorum_v1_health_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1435,7 @@ func (x *TopicSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSize.ProtoReflect.Descriptor instead.
 func (*TopicSize) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{10}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TopicSize) GetTopic() string {
@@ -1099,7 +1479,7 @@ type FetchFailure struct {
 
 func (x *FetchFailure) Reset() {
 	*x = FetchFailure{}
-	mi := &file_quorum_v1_health_proto_msgTypes[11]
+	mi := &file_quorum_v1_health_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1111,7 +1491,7 @@ func (x *FetchFailure) String() string {
 func (*FetchFailure) ProtoMessage() {}
 
 func (x *FetchFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[11]
+	mi := &file_quorum_v1_health_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1124,7 +1504,7 @@ func (x *FetchFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchFailure.ProtoReflect.Descriptor instead.
 func (*FetchFailure) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{11}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *FetchFailure) GetLeaderId() int32 {
@@ -1205,7 +1585,7 @@ type ListenerCertificate struct {
 
 func (x *ListenerCertificate) Reset() {
 	*x = ListenerCertificate{}
-	mi := &file_quorum_v1_health_proto_msgTypes[12]
+	mi := &file_quorum_v1_health_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1217,7 +1597,7 @@ func (x *ListenerCertificate) String() string {
 func (*ListenerCertificate) ProtoMessage() {}
 
 func (x *ListenerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[12]
+	mi := &file_quorum_v1_health_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1610,7 @@ func (x *ListenerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListenerCertificate.ProtoReflect.Descriptor instead.
 func (*ListenerCertificate) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{12}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListenerCertificate) GetListener() string {
@@ -1279,7 +1659,7 @@ type GivenUpRecords struct {
 
 func (x *GivenUpRecords) Reset() {
 	*x = GivenUpRecords{}
-	mi := &file_quorum_v1_health_proto_msgTypes[13]
+	mi := &file_quorum_v1_health_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1291,7 +1671,7 @@ func (x *GivenUpRecords) String() string {
 func (*GivenUpRecords) ProtoMessage() {}
 
 func (x *GivenUpRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[13]
+	mi := &file_quorum_v1_health_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1304,7 +1684,7 @@ func (x *GivenUpRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GivenUpRecords.ProtoReflect.Descriptor instead.
 func (*GivenUpRecords) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{13}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GivenUpRecords) GetTopic() string {
@@ -1381,7 +1761,7 @@ type FailedReplica struct {
 
 func (x *FailedReplica) Reset() {
 	*x = FailedReplica{}
-	mi := &file_quorum_v1_health_proto_msgTypes[14]
+	mi := &file_quorum_v1_health_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1393,7 +1773,7 @@ func (x *FailedReplica) String() string {
 func (*FailedReplica) ProtoMessage() {}
 
 func (x *FailedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[14]
+	mi := &file_quorum_v1_health_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1406,7 +1786,7 @@ func (x *FailedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReplica.ProtoReflect.Descriptor instead.
 func (*FailedReplica) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{14}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FailedReplica) GetTopic() string {
@@ -1448,7 +1828,7 @@ type ReadMetadataRequest struct {
 
 func (x *ReadMetadataRequest) Reset() {
 	*x = ReadMetadataRequest{}
-	mi := &file_quorum_v1_health_proto_msgTypes[15]
+	mi := &file_quorum_v1_health_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1460,7 +1840,7 @@ func (x *ReadMetadataRequest) String() string {
 func (*ReadMetadataRequest) ProtoMessage() {}
 
 func (x *ReadMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[15]
+	mi := &file_quorum_v1_health_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1473,7 +1853,7 @@ func (x *ReadMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMetadataRequest.ProtoReflect.Descriptor instead.
 func (*ReadMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{15}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReadMetadataRequest) GetAsOf() *AsOf {
@@ -1494,7 +1874,7 @@ type ReadMetadataResponse struct {
 
 func (x *ReadMetadataResponse) Reset() {
 	*x = ReadMetadataResponse{}
-	mi := &file_quorum_v1_health_proto_msgTypes[16]
+	mi := &file_quorum_v1_health_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1886,7 @@ func (x *ReadMetadataResponse) String() string {
 func (*ReadMetadataResponse) ProtoMessage() {}
 
 func (x *ReadMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[16]
+	mi := &file_quorum_v1_health_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1899,7 @@ func (x *ReadMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMetadataResponse.ProtoReflect.Descriptor instead.
 func (*ReadMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{16}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadMetadataResponse) GetData() []byte {
@@ -1544,7 +1924,7 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\fHealthReport\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\x12/\n" +
-	"\x06health\x18\x03 \x01(\v2\x17.quorum.v1.BrokerHealthR\x06health\"\xa7\x06\n" +
+	"\x06health\x18\x03 \x01(\v2\x17.quorum.v1.BrokerHealthR\x06health\"\xda\x06\n" +
 	"\fBrokerHealth\x12!\n" +
 	"\fbroker_epoch\x18\x01 \x01(\x03R\vbrokerEpoch\x12<\n" +
 	"\vdirectories\x18\x02 \x03(\v2\x1a.quorum.v1.DirectoryHealthR\vdirectories\x12>\n" +
@@ -1563,7 +1943,39 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\x10old_transactions\x18\x15 \x03(\v2\x19.quorum.v1.OldTransactionR\x0foldTransactions\x122\n" +
 	"\atraffic\x18\x1a \x01(\v2\x18.quorum.v1.BrokerTrafficR\atraffic\x12.\n" +
 	"\brefusals\x18\x1b \x03(\v2\x12.quorum.v1.RefusalR\brefusals\x12)\n" +
-	"\x10refusals_omitted\x18\x1c \x01(\x05R\x0frefusalsOmittedJ\x04\b\x16\x10\x1a\"\xea\x02\n" +
+	"\x10refusals_omitted\x18\x1c \x01(\x05R\x0frefusalsOmitted\x121\n" +
+	"\amirrors\x18\x1d \x03(\v2\x17.quorum.v1.MirrorHealthR\amirrorsJ\x04\b\x16\x10\x1a\"\xda\x03\n" +
+	"\fMirrorHealth\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
+	"\x0econtact_age_ms\x18\x02 \x01(\x03R\fcontactAgeMs\x12\x18\n" +
+	"\acopying\x18\x03 \x01(\x05R\acopying\x12\x18\n" +
+	"\awaiting\x18\x04 \x01(\x05R\awaiting\x12\x18\n" +
+	"\astopped\x18\x05 \x01(\x05R\astopped\x12\x1e\n" +
+	"\n" +
+	"unmeasured\x18\x06 \x01(\x05R\n" +
+	"unmeasured\x12\x1f\n" +
+	"\vlag_records\x18\a \x01(\x03R\n" +
+	"lagRecords\x12\x15\n" +
+	"\x06lag_ms\x18\b \x01(\x03R\x05lagMs\x12#\n" +
+	"\rlag_partition\x18\t \x01(\tR\flagPartition\x12\x1b\n" +
+	"\tlag_bytes\x18\n" +
+	" \x01(\x03R\blagBytes\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\v \x01(\x03R\tsizeBytes\x12(\n" +
+	"\x10bytes_per_second\x18\f \x01(\x03R\x0ebytesPerSecond\x124\n" +
+	"\bproblems\x18\r \x03(\v2\x18.quorum.v1.MirrorProblemR\bproblems\x12)\n" +
+	"\x10problems_omitted\x18\x0e \x01(\x05R\x0fproblemsOmitted\"\xe5\x01\n" +
+	"\rMirrorProblem\x12,\n" +
+	"\x05cause\x18\x01 \x01(\x0e2\x16.quorum.v1.MirrorCauseR\x05cause\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x03 \x01(\x05R\n" +
+	"partitions\x12!\n" +
+	"\fpartition_id\x18\x04 \x01(\x05R\vpartitionId\x12\x14\n" +
+	"\x05group\x18\x05 \x01(\tR\x05group\x12\x16\n" +
+	"\x06detail\x18\x06 \x01(\tR\x06detail\x12\x1f\n" +
+	"\vduration_ms\x18\a \x01(\x03R\n" +
+	"durationMs\"\xea\x02\n" +
 	"\aRefusal\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06severe\x18\x02 \x01(\bR\x06severe\x12\x18\n" +
@@ -1650,7 +2062,26 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\x13ReadMetadataRequest\x12$\n" +
 	"\x05as_of\x18\x01 \x01(\v2\x0f.quorum.v1.AsOfR\x04asOf\"*\n" +
 	"\x14ReadMetadataResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data*\x99\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data*\xf4\x03\n" +
+	"\vMirrorCause\x12\x1c\n" +
+	"\x18MIRROR_CAUSE_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11MIRROR_CAUSE_FILE\x10\x01\x12\x1e\n" +
+	"\x1aMIRROR_CAUSE_WRONG_CLUSTER\x10\x02\x12\x17\n" +
+	"\x13MIRROR_CAUSE_SOURCE\x10\x03\x12\x19\n" +
+	"\x15MIRROR_CAUSE_DIVERGED\x10\x04\x12\x1a\n" +
+	"\x16MIRROR_CAUSE_RECREATED\x10\x05\x12\x18\n" +
+	"\x14MIRROR_CAUSE_DELETED\x10\x06\x12\x1a\n" +
+	"\x16MIRROR_CAUSE_BAD_BATCH\x10\a\x12\x17\n" +
+	"\x13MIRROR_CAUSE_DENIED\x10\b\x12\x1b\n" +
+	"\x17MIRROR_CAUSE_NAME_TAKEN\x10\t\x12\x1e\n" +
+	"\x1aMIRROR_CAUSE_TOPIC_REFUSED\x10\n" +
+	"\x12\x19\n" +
+	"\x15MIRROR_CAUSE_NO_SPACE\x10\v\x12\x16\n" +
+	"\x12MIRROR_CAUSE_LOCAL\x10\f\x12\x18\n" +
+	"\x14MIRROR_CAUSE_SKIPPED\x10\r\x12!\n" +
+	"\x1dMIRROR_CAUSE_OPEN_TRANSACTION\x10\x0e\x12\x1e\n" +
+	"\x1aMIRROR_CAUSE_GROUP_OFFSETS\x10\x0f\x12$\n" +
+	" MIRROR_CAUSE_GROUP_ON_BOTH_SIDES\x10\x10*\x99\x01\n" +
 	"\x0eDirectoryState\x12\x1f\n" +
 	"\x1bDIRECTORY_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12DIRECTORY_STATE_OK\x10\x01\x12\x18\n" +
@@ -1681,59 +2112,65 @@ func file_quorum_v1_health_proto_rawDescGZIP() []byte {
 	return file_quorum_v1_health_proto_rawDescData
 }
 
-var file_quorum_v1_health_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quorum_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_quorum_v1_health_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_quorum_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_quorum_v1_health_proto_goTypes = []any{
-	(DirectoryState)(0),          // 0: quorum.v1.DirectoryState
-	(FetchStep)(0),               // 1: quorum.v1.FetchStep
-	(*ReportHealthRequest)(nil),  // 2: quorum.v1.ReportHealthRequest
-	(*ReportHealthResponse)(nil), // 3: quorum.v1.ReportHealthResponse
-	(*ListHealthRequest)(nil),    // 4: quorum.v1.ListHealthRequest
-	(*ListHealthResponse)(nil),   // 5: quorum.v1.ListHealthResponse
-	(*HealthReport)(nil),         // 6: quorum.v1.HealthReport
-	(*BrokerHealth)(nil),         // 7: quorum.v1.BrokerHealth
-	(*Refusal)(nil),              // 8: quorum.v1.Refusal
-	(*BrokerTraffic)(nil),        // 9: quorum.v1.BrokerTraffic
-	(*OldTransaction)(nil),       // 10: quorum.v1.OldTransaction
-	(*DirectoryHealth)(nil),      // 11: quorum.v1.DirectoryHealth
-	(*TopicSize)(nil),            // 12: quorum.v1.TopicSize
-	(*FetchFailure)(nil),         // 13: quorum.v1.FetchFailure
-	(*ListenerCertificate)(nil),  // 14: quorum.v1.ListenerCertificate
-	(*GivenUpRecords)(nil),       // 15: quorum.v1.GivenUpRecords
-	(*FailedReplica)(nil),        // 16: quorum.v1.FailedReplica
-	(*ReadMetadataRequest)(nil),  // 17: quorum.v1.ReadMetadataRequest
-	(*ReadMetadataResponse)(nil), // 18: quorum.v1.ReadMetadataResponse
-	(DialFailure)(0),             // 19: quorum.v1.DialFailure
-	(*AsOf)(nil),                 // 20: quorum.v1.AsOf
+	(MirrorCause)(0),             // 0: quorum.v1.MirrorCause
+	(DirectoryState)(0),          // 1: quorum.v1.DirectoryState
+	(FetchStep)(0),               // 2: quorum.v1.FetchStep
+	(*ReportHealthRequest)(nil),  // 3: quorum.v1.ReportHealthRequest
+	(*ReportHealthResponse)(nil), // 4: quorum.v1.ReportHealthResponse
+	(*ListHealthRequest)(nil),    // 5: quorum.v1.ListHealthRequest
+	(*ListHealthResponse)(nil),   // 6: quorum.v1.ListHealthResponse
+	(*HealthReport)(nil),         // 7: quorum.v1.HealthReport
+	(*BrokerHealth)(nil),         // 8: quorum.v1.BrokerHealth
+	(*MirrorHealth)(nil),         // 9: quorum.v1.MirrorHealth
+	(*MirrorProblem)(nil),        // 10: quorum.v1.MirrorProblem
+	(*Refusal)(nil),              // 11: quorum.v1.Refusal
+	(*BrokerTraffic)(nil),        // 12: quorum.v1.BrokerTraffic
+	(*OldTransaction)(nil),       // 13: quorum.v1.OldTransaction
+	(*DirectoryHealth)(nil),      // 14: quorum.v1.DirectoryHealth
+	(*TopicSize)(nil),            // 15: quorum.v1.TopicSize
+	(*FetchFailure)(nil),         // 16: quorum.v1.FetchFailure
+	(*ListenerCertificate)(nil),  // 17: quorum.v1.ListenerCertificate
+	(*GivenUpRecords)(nil),       // 18: quorum.v1.GivenUpRecords
+	(*FailedReplica)(nil),        // 19: quorum.v1.FailedReplica
+	(*ReadMetadataRequest)(nil),  // 20: quorum.v1.ReadMetadataRequest
+	(*ReadMetadataResponse)(nil), // 21: quorum.v1.ReadMetadataResponse
+	(DialFailure)(0),             // 22: quorum.v1.DialFailure
+	(*AsOf)(nil),                 // 23: quorum.v1.AsOf
 }
 var file_quorum_v1_health_proto_depIdxs = []int32{
-	7,  // 0: quorum.v1.ReportHealthRequest.health:type_name -> quorum.v1.BrokerHealth
-	6,  // 1: quorum.v1.ListHealthResponse.reports:type_name -> quorum.v1.HealthReport
-	7,  // 2: quorum.v1.HealthReport.health:type_name -> quorum.v1.BrokerHealth
-	11, // 3: quorum.v1.BrokerHealth.directories:type_name -> quorum.v1.DirectoryHealth
-	13, // 4: quorum.v1.BrokerHealth.fetch_failures:type_name -> quorum.v1.FetchFailure
-	14, // 5: quorum.v1.BrokerHealth.certificates:type_name -> quorum.v1.ListenerCertificate
-	15, // 6: quorum.v1.BrokerHealth.given_up:type_name -> quorum.v1.GivenUpRecords
-	16, // 7: quorum.v1.BrokerHealth.failed_replicas:type_name -> quorum.v1.FailedReplica
-	10, // 8: quorum.v1.BrokerHealth.old_transactions:type_name -> quorum.v1.OldTransaction
-	9,  // 9: quorum.v1.BrokerHealth.traffic:type_name -> quorum.v1.BrokerTraffic
-	8,  // 10: quorum.v1.BrokerHealth.refusals:type_name -> quorum.v1.Refusal
-	0,  // 11: quorum.v1.DirectoryHealth.state:type_name -> quorum.v1.DirectoryState
-	12, // 12: quorum.v1.DirectoryHealth.largest_topics:type_name -> quorum.v1.TopicSize
-	1,  // 13: quorum.v1.FetchFailure.step:type_name -> quorum.v1.FetchStep
-	19, // 14: quorum.v1.FetchFailure.failure:type_name -> quorum.v1.DialFailure
-	20, // 15: quorum.v1.ReadMetadataRequest.as_of:type_name -> quorum.v1.AsOf
-	2,  // 16: quorum.v1.HealthService.ReportHealth:input_type -> quorum.v1.ReportHealthRequest
-	4,  // 17: quorum.v1.HealthService.ListHealth:input_type -> quorum.v1.ListHealthRequest
-	17, // 18: quorum.v1.HealthService.ReadMetadata:input_type -> quorum.v1.ReadMetadataRequest
-	3,  // 19: quorum.v1.HealthService.ReportHealth:output_type -> quorum.v1.ReportHealthResponse
-	5,  // 20: quorum.v1.HealthService.ListHealth:output_type -> quorum.v1.ListHealthResponse
-	18, // 21: quorum.v1.HealthService.ReadMetadata:output_type -> quorum.v1.ReadMetadataResponse
-	19, // [19:22] is the sub-list for method output_type
-	16, // [16:19] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	8,  // 0: quorum.v1.ReportHealthRequest.health:type_name -> quorum.v1.BrokerHealth
+	7,  // 1: quorum.v1.ListHealthResponse.reports:type_name -> quorum.v1.HealthReport
+	8,  // 2: quorum.v1.HealthReport.health:type_name -> quorum.v1.BrokerHealth
+	14, // 3: quorum.v1.BrokerHealth.directories:type_name -> quorum.v1.DirectoryHealth
+	16, // 4: quorum.v1.BrokerHealth.fetch_failures:type_name -> quorum.v1.FetchFailure
+	17, // 5: quorum.v1.BrokerHealth.certificates:type_name -> quorum.v1.ListenerCertificate
+	18, // 6: quorum.v1.BrokerHealth.given_up:type_name -> quorum.v1.GivenUpRecords
+	19, // 7: quorum.v1.BrokerHealth.failed_replicas:type_name -> quorum.v1.FailedReplica
+	13, // 8: quorum.v1.BrokerHealth.old_transactions:type_name -> quorum.v1.OldTransaction
+	12, // 9: quorum.v1.BrokerHealth.traffic:type_name -> quorum.v1.BrokerTraffic
+	11, // 10: quorum.v1.BrokerHealth.refusals:type_name -> quorum.v1.Refusal
+	9,  // 11: quorum.v1.BrokerHealth.mirrors:type_name -> quorum.v1.MirrorHealth
+	10, // 12: quorum.v1.MirrorHealth.problems:type_name -> quorum.v1.MirrorProblem
+	0,  // 13: quorum.v1.MirrorProblem.cause:type_name -> quorum.v1.MirrorCause
+	1,  // 14: quorum.v1.DirectoryHealth.state:type_name -> quorum.v1.DirectoryState
+	15, // 15: quorum.v1.DirectoryHealth.largest_topics:type_name -> quorum.v1.TopicSize
+	2,  // 16: quorum.v1.FetchFailure.step:type_name -> quorum.v1.FetchStep
+	22, // 17: quorum.v1.FetchFailure.failure:type_name -> quorum.v1.DialFailure
+	23, // 18: quorum.v1.ReadMetadataRequest.as_of:type_name -> quorum.v1.AsOf
+	3,  // 19: quorum.v1.HealthService.ReportHealth:input_type -> quorum.v1.ReportHealthRequest
+	5,  // 20: quorum.v1.HealthService.ListHealth:input_type -> quorum.v1.ListHealthRequest
+	20, // 21: quorum.v1.HealthService.ReadMetadata:input_type -> quorum.v1.ReadMetadataRequest
+	4,  // 22: quorum.v1.HealthService.ReportHealth:output_type -> quorum.v1.ReportHealthResponse
+	6,  // 23: quorum.v1.HealthService.ListHealth:output_type -> quorum.v1.ListHealthResponse
+	21, // 24: quorum.v1.HealthService.ReadMetadata:output_type -> quorum.v1.ReadMetadataResponse
+	22, // [22:25] is the sub-list for method output_type
+	19, // [19:22] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_quorum_v1_health_proto_init() }
@@ -1748,8 +2185,8 @@ func file_quorum_v1_health_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorum_v1_health_proto_rawDesc), len(file_quorum_v1_health_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   17,
+			NumEnums:      3,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -6,8 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/skiffmq/skiff/brokerd/pattern"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/pattern"
 )
 
 // resolution is the record of the topics that a regular expression matches.

@@ -1,6 +1,7 @@
 // Package pattern compiles the regular expressions that clients send, with limits on their cost.
 //
-// A client can send one in ListTransactions and in a subscription of KIP-848. It must match a whole name, as in Kafka.
+// A client can send one in ListTransactions, in a subscription of KIP-848, and for a mirror.
+// It must match a whole name, as in Kafka.
 package pattern
 
 import (
