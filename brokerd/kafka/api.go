@@ -45,13 +45,13 @@ type servedAPI struct {
 	*api
 	counters *apiCounters
 	// layouts is indexed by version. Each layout is derived when it is first used.
-	layouts []func() *layout
+	layouts []func() *wire.Layout
 }
 
 func newServedAPI(a *api, counters *apiCounters) servedAPI {
 	served := servedAPI{api: a, counters: counters}
 	for version := range a.served.Max + 1 {
-		served.layouts = append(served.layouts, sync.OnceValue(func() *layout { return new(layoutOf(a.key, version)) }))
+		served.layouts = append(served.layouts, sync.OnceValue(func() *wire.Layout { return new(wire.RequestLayout(a.key, version)) }))
 	}
 	return served
 }

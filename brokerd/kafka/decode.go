@@ -37,29 +37,30 @@ func (c *conn) decode(ctx context.Context, req request) (_ kmsg.Request, items i
 	defer func() { c.usage.work += time.Since(begun) }()
 	body := kmsg.RequestForKey(req.header.Key)
 	body.SetVersion(req.header.Version)
-	found, err := req.api.layouts[req.header.Version]().scan(req.frame.bytes, body.IsFlexible())
+	layout := req.api.layouts[req.header.Version]()
+	found, err := layout.Scan(req.frame.bytes, body.IsFlexible(), requestItemsMax)
 	if err != nil {
 		return nil, 0, fmt.Errorf("%s: %w", kmsg.NameForKey(req.header.Key), err)
 	}
-	if most := c.server.limits.itemsMax(); found.items > most || found.longestString > stringBytesMax {
+	if most := c.server.limits.itemsMax(); found.Items > most || found.LongestString > stringBytesMax {
 		return nil, 0, fmt.Errorf("%w: %s has more than %d list items, or a string longer than %d bytes",
 			wire.ErrMalformed, kmsg.NameForKey(req.header.Key), most, stringBytesMax)
 	}
-	if err := c.checkLoginItems(found.items); err != nil {
+	if err := c.checkLoginItems(found.Items); err != nil {
 		return nil, 0, err
 	}
 	scanned := time.Now()
-	err = c.charge(ctx, req.frame, int64(found.items)*itemBytes+int64(found.stringBytes)*stringCopies)
+	err = c.charge(ctx, req.frame, int64(found.Items)*itemBytes+int64(found.StringBytes)*stringCopies)
 	if c.usage.excludeWait(scanned); err != nil {
 		return nil, 0, err
 	}
 	if err := wire.DecodeRequest(body, req.frame.bytes); err != nil {
 		return nil, 0, err
 	}
-	if found.tags > 0 && !isBetweenBrokers(req.header) && req.header.Key != kmsg.ListOffsets.Int16() {
+	if found.Tags > 0 && !isBetweenBrokers(req.header) && req.header.Key != kmsg.ListOffsets.Int16() {
 		dropUnknownTags(reflect.ValueOf(body))
 	}
-	return body, found.items, nil
+	return body, found.Items, nil
 }
 
 // dropUnknownTags frees the tagged fields that kmsg does not know. They point into the frame, which a waiting request

@@ -63,18 +63,18 @@ func randomize(dice *rand.Rand, v reflect.Value) {
 }
 
 // checkScan fails if kmsg decodes more items than the scanner has counted, or if they disagree on a valid request.
-func checkScan(t *testing.T, l *layout, req kmsg.Request, body []byte) (valid bool) {
+func checkScan(t *testing.T, l *wire.Layout, req kmsg.Request, body []byte) (valid bool) {
 	t.Helper()
-	found, err := l.scan(body, req.IsFlexible())
-	if found.items > requestItemsMax {
+	found, err := l.Scan(body, req.IsFlexible(), requestItemsMax)
+	if found.Items > requestItemsMax {
 		return false
 	}
 	decodeErr := wire.DecodeRequest(req, body)
 	if err != nil && decodeErr == nil {
 		t.Fatalf("%T version %d: the scanner rejects what kmsg decodes: %v", req, req.GetVersion(), err)
 	}
-	if decoded := countItems(reflect.ValueOf(req)); err == nil && decoded > found.items && decodeErr == nil {
-		t.Fatalf("%T version %d: counted %d items, decoded %d", req, req.GetVersion(), found.items, decoded)
+	if decoded := countItems(reflect.ValueOf(req)); err == nil && decoded > found.Items && decodeErr == nil {
+		t.Fatalf("%T version %d: counted %d items, decoded %d", req, req.GetVersion(), found.Items, decoded)
 	}
 	return err == nil
 }
@@ -84,7 +84,7 @@ func TestLayoutsAgreeWithTheCodec(t *testing.T) {
 	dice := rand.New(rand.NewPCG(1, 2))
 	for _, a := range allAPIs() {
 		for version := a.served.Min; version <= a.served.Max; version++ {
-			l := layoutOf(a.key, version)
+			l := wire.RequestLayout(a.key, version)
 			for range 30 {
 				req, decoded := kmsg.RequestForKey(a.key), kmsg.RequestForKey(a.key)
 				randomize(dice, reflect.ValueOf(req).Elem())
@@ -97,7 +97,7 @@ func TestLayoutsAgreeWithTheCodec(t *testing.T) {
 				if !checkScan(t, &l, decoded, body) {
 					t.Fatalf("%T version %d: a valid request is rejected", req, version)
 				}
-				if _, err := l.scan(body[:max(0, len(body)-1)], req.IsFlexible()); err == nil && len(body) > 0 {
+				if _, err := l.Scan(body[:max(0, len(body)-1)], req.IsFlexible(), requestItemsMax); err == nil && len(body) > 0 {
 					t.Fatalf("%T version %d: the scanner does not reach the last byte", req, version)
 				}
 			}
@@ -113,6 +113,6 @@ func FuzzScan(f *testing.F) {
 		a := apis[int(index)%len(apis)]
 		req := kmsg.RequestForKey(a.key)
 		req.SetVersion(min(max(int16(version), a.served.Min), a.served.Max))
-		checkScan(t, new(layoutOf(a.key, req.GetVersion())), req, body)
+		checkScan(t, new(wire.RequestLayout(a.key, req.GetVersion())), req, body)
 	})
 }

@@ -19,6 +19,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"math"
 	"net"
 	"os"
 	"sync"
@@ -56,6 +58,9 @@ type Options struct {
 	BrokerID int32
 	// ResponseBytesMax is the largest response that is read; 0 means 320 MiB.
 	ResponseBytesMax int
+	// ResponseItemsMax, if not 0, limits the list items of a response, because one byte can decode into a large struct.
+	// The responses must have no tagged fields that kmsg knows.
+	ResponseItemsMax int
 	// Timeout limits each request, in addition to its context; 0 means 30 s.
 	Timeout time.Duration
 }
@@ -120,7 +125,7 @@ func NewConn(nc net.Conn, opts Options) *Conn {
 // Request sends req and returns the response, which has the type of req.ResponseKind(). The caller must set the version
 // of req. After an error, the broker may or may not have processed the request.
 func (c *Conn) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	return c.request(ctx, req, newFrame)
+	return c.decoded(ctx, req, newFrame)
 }
 
 func newFrame() *[]byte { return new([]byte) }
@@ -132,7 +137,7 @@ var framePool = sync.Pool{New: func() any { return new([]byte) }}
 // byte slices. Do acquires the buffer only when the response arrives, so a long poll holds no memory.
 func (c *Conn) Do(ctx context.Context, req kmsg.Request, use func(kmsg.Response) error) error {
 	var frame *[]byte
-	resp, err := c.request(ctx, req, func() *[]byte {
+	resp, err := c.decoded(ctx, req, func() *[]byte {
 		frame = framePool.Get().(*[]byte)
 		return frame
 	})
@@ -143,26 +148,62 @@ func (c *Conn) Do(ctx context.Context, req kmsg.Request, use func(kmsg.Response)
 	return use(resp)
 }
 
-// request implements Request and Do. buffer returns the slice to read the response into.
-func (c *Conn) request(ctx context.Context, req kmsg.Request, buffer func() *[]byte) (kmsg.Response, error) {
+// Stream is like Request, but passes the response to read while it arrives, without its size and correlation id. So a
+// response of any size needs little memory. The timeout includes the time in read.
+func (c *Conn) Stream(ctx context.Context, req kmsg.Request, read func(io.Reader) error) error {
+	return c.request(ctx, req, func() error {
+		size, err := c.send(req, math.MaxInt32)
+		if err != nil {
+			return err
+		}
+		body := &io.LimitedReader{R: c.br, N: int64(size)}
+		var header [4]byte
+		if _, err := io.ReadFull(body, header[:]); err != nil {
+			return unexpectedEOF(err)
+		}
+		if err := checkCorrelationID(header[:], c.correlationID); err != nil {
+			return err
+		}
+		if err := read(body); err != nil {
+			return unexpectedEOF(err)
+		}
+		_, err = io.CopyN(io.Discard, body, body.N)
+		return unexpectedEOF(err)
+	})
+}
+
+// decoded implements Request and Do. buffer returns the slice to read the response into.
+func (c *Conn) decoded(ctx context.Context, req kmsg.Request, buffer func() *[]byte) (kmsg.Response, error) {
+	var resp kmsg.Response
+	err := c.request(ctx, req, func() (err error) {
+		resp, err = c.roundTrip(req, buffer)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// request waits for the connection, and calls roundTrip to do the I/O of req.
+func (c *Conn) request(ctx context.Context, req kmsg.Request, roundTrip func() error) error {
 	if p, ok := req.(*kmsg.ProduceRequest); ok && p.Acks == 0 {
-		return nil, errNoResponse
+		return errNoResponse
 	}
 	select {
 	case <-c.inUse:
 	case <-c.closed:
-		return nil, ErrConnClosed
+		return ErrConnClosed
 	case <-ctx.Done():
-		return nil, ctx.Err() // nothing was sent, so the connection is still usable
+		return ctx.Err() // nothing was sent, so the connection is still usable
 	}
 	defer func() { c.inUse <- struct{}{} }()
-	resp, err := c.exchange(ctx, req, buffer)
-	if err != nil {
+	if err := c.exchange(ctx, roundTrip); err != nil {
 		_ = c.Close() // err is the more useful error
-		return nil, fmt.Errorf("%s v%d to %s: %w",
+		return fmt.Errorf("%s v%d to %s: %w",
 			kmsg.NameForKey(req.Key()), req.GetVersion(), c.nc.RemoteAddr(), tlsfiles.Explain(err))
 	}
-	return resp, nil
+	return nil
 }
 
 // Close closes the connection; a request in flight ends with an error. It may be called more than once.
@@ -177,51 +218,65 @@ func (c *Conn) Close() error {
 }
 
 // exchange runs roundTrip within the timeout, and closes the connection if ctx ends. The caller must hold inUse.
-func (c *Conn) exchange(ctx context.Context, req kmsg.Request, buffer func() *[]byte) (kmsg.Response, error) {
+func (c *Conn) exchange(ctx context.Context, roundTrip func() error) error {
 	_ = c.nc.SetDeadline(time.Now().Add(c.opts.Timeout)) // fails only on a closed connection, which the write reports
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
-	var resp kmsg.Response
 	err := c.maybeLogIn(ctx)
 	if err == nil {
-		resp, err = c.roundTrip(req, buffer)
+		err = roundTrip()
 	}
 	switch {
 	case !stop():
 		// The connection is being closed, even if the response arrived in time. After a success, the caller would reuse it.
-		return nil, ctx.Err()
+		return ctx.Err()
 	case err == nil:
-		return resp, nil
-	case c.isClosed():
-		return nil, ErrConnClosed
+		return nil
+	case c.Closed():
+		return ErrConnClosed
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil, context.DeadlineExceeded
+		return context.DeadlineExceeded
 	default:
-		return nil, err
+		return err
 	}
+}
+
+// send writes a request, and returns the size of its response.
+func (c *Conn) send(req kmsg.Request, responseBytesMax int) (size int, err error) {
+	c.correlationID++
+	if _, err := c.nc.Write(FormatRequest(req, c.opts.ClientID, c.correlationID)); err != nil {
+		return 0, err
+	}
+	size, err = ReadSize(c.br, responseBytesMax)
+	return size, unexpectedEOF(err)
 }
 
 // roundTrip does the I/O of one request.
 func (c *Conn) roundTrip(req kmsg.Request, buffer func() *[]byte) (kmsg.Response, error) {
-	c.correlationID++
-	if _, err := c.nc.Write(FormatRequest(req, c.opts.ClientID, c.correlationID)); err != nil {
-		return nil, err
-	}
-	size, err := ReadSize(c.br, c.opts.ResponseBytesMax)
+	size, err := c.send(req, c.opts.ResponseBytesMax)
 	if err != nil {
-		return nil, unexpectedEOF(err)
+		return nil, err
 	}
 	frame := buffer()
 	if *frame, err = ReadRest(c.br, (*frame)[:0], size); err != nil {
 		return nil, err
 	}
 	resp := req.ResponseKind()
+	if most := c.opts.ResponseItemsMax; most > 0 && size >= 4 {
+		layout := responseLayout(req.Key(), req.GetVersion())
+		if found, err := layout.Scan((*frame)[4:], resp.IsFlexible(), most); err != nil {
+			return nil, err
+		} else if found.Items > most {
+			return nil, fmt.Errorf("the response has more than %d list items, which is the limit for this memory size", most)
+		}
+	}
 	if err := ParseResponse(*frame, resp, c.correlationID); err != nil {
 		return nil, err
 	}
 	return resp, nil
 }
 
-func (c *Conn) isClosed() bool {
+// Closed reports whether Close or an error has closed the connection.
+func (c *Conn) Closed() bool {
 	select {
 	case <-c.closed:
 		return true
@@ -278,7 +333,7 @@ func (c *Conn) logIn(ctx context.Context) error {
 	}
 	session, message, err := c.opts.SASL.Authenticate(ctx, c.nc.RemoteAddr().String())
 	for done := false; !done && err == nil; {
-		if resp, err = c.roundTrip(&kmsg.SASLAuthenticateRequest{Version: 2, SASLAuthBytes: message}, newFrame); err != nil {
+		if resp, err = c.roundTrip(&kmsg.SASLAuthenticateRequest{Version: 1, SASLAuthBytes: message}, newFrame); err != nil {
 			return err
 		}
 		step := resp.(*kmsg.SASLAuthenticateResponse)

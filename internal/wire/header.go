@@ -101,14 +101,21 @@ func ParseResponse(frame []byte, resp kmsg.Response, correlationID int32) error 
 	if len(frame) < 4 {
 		return fmt.Errorf("%w: response has only %d bytes", ErrMalformed, len(frame))
 	}
-	if got := int32(binary.BigEndian.Uint32(frame)); got != correlationID {
-		return fmt.Errorf("%w: response has correlation id %d, expected %d", ErrMalformed, got, correlationID)
+	if err := checkCorrelationID(frame, correlationID); err != nil {
+		return err
 	}
 	body, err := skipTags(frame[4:], responseHasTags(resp))
 	if err != nil {
 		return err
 	}
 	return decode(resp, body)
+}
+
+func checkCorrelationID(frame []byte, want int32) error {
+	if got := int32(binary.BigEndian.Uint32(frame)); got != want {
+		return fmt.Errorf("%w: response has correlation id %d, expected %d", ErrMalformed, got, want)
+	}
+	return nil
 }
 
 // responseHasTags reports whether the response header has tagged fields (header version 1).

@@ -1,4 +1,4 @@
-package kafka
+package wire
 
 import (
 	"bytes"
@@ -8,18 +8,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/skiffmq/skiff/internal/wire"
 )
 
-// layout describes how a value is encoded in one version of a request. With it, the server counts the items of a
-// request before it decodes them. kmsg cannot do that: it allocates a list as soon as it has read the length.
-type layout struct {
+// Layout describes how a value is encoded in one version of a message. With it, a receiver counts the items of a
+// message before it decodes them. kmsg cannot do that: it allocates a list as soon as it has read the length.
+type Layout struct {
 	encoding encoding
 	// size is the length of a fixed-size value.
 	size int
 	// parts holds the fields of a struct, or the one element of a list or a nullable struct.
-	parts []layout
+	parts []Layout
 	// tagged is the number of tagged fields that kmsg knows in a struct. Their tags are numbered from 0.
 	tagged int
 }
@@ -41,34 +39,44 @@ var taggedFields = map[reflect.Type][]string{
 	reflect.TypeFor[kmsg.FetchRequestTopicPartition](): {"ReplicaDirectoryID", "HighWatermark"},
 }
 
-// layoutOf derives the layout of a request from kmsg, so that no second copy of Kafka's schemas has to be maintained.
+// message is a request or a response.
+type message interface{ AppendTo([]byte) []byte }
+
+// RequestLayout derives the layout of a request from kmsg, so that no second copy of Kafka's schemas is needed.
 // It fills in the fields of an empty request one by one. A field is part of the version if that changes the encoding.
-func layoutOf(key, version int16) layout {
+func RequestLayout(key, version int16) Layout {
 	req := kmsg.RequestForKey(key)
 	req.SetVersion(version)
 	return fill(req, reflect.ValueOf(req).Elem())
 }
 
+// responseLayout is RequestLayout for a response, which must have no tagged fields that kmsg knows.
+func responseLayout(key, version int16) Layout {
+	resp := kmsg.ResponseForKey(key)
+	resp.SetVersion(version)
+	return fill(resp, reflect.ValueOf(resp).Elem())
+}
+
 // fill changes v, which is a part of req, and returns its layout.
-func fill(req kmsg.Request, v reflect.Value) layout {
+func fill(req message, v reflect.Value) Layout {
 	switch kind := v.Kind(); {
 	case kind == reflect.Struct:
 		return fillStruct(req, v)
 	case kind == reflect.String:
 		v.SetString(v.String() + "x")
-		return layout{encoding: encodedString}
+		return Layout{encoding: encodedString}
 	case kind == reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
 		if part := fill(req, v.Elem()); part.encoding == encodedStruct {
-			return layout{encoding: encodedNullableStruct, parts: []layout{part}}
+			return Layout{encoding: encodedNullableStruct, parts: []Layout{part}}
 		}
-		return layout{encoding: encodedString}
+		return Layout{encoding: encodedString}
 	case v.Type() == reflect.TypeFor[[]byte]():
 		v.SetBytes([]byte{1})
-		return layout{encoding: encodedBytes}
+		return Layout{encoding: encodedBytes}
 	case kind == reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		return layout{encoding: encodedList, parts: []layout{fill(req, v.Index(0))}}
+		return Layout{encoding: encodedList, parts: []Layout{fill(req, v.Index(0))}}
 	case kind == reflect.Array: // a UUID
 		fill(req, v.Index(0))
 	case kind == reflect.Bool:
@@ -80,12 +88,12 @@ func fill(req kmsg.Request, v reflect.Value) layout {
 	default:
 		v.SetFloat(v.Float() + 1)
 	}
-	return layout{encoding: encodedFixed, size: int(v.Type().Size())}
+	return Layout{encoding: encodedFixed, size: int(v.Type().Size())}
 }
 
-func fillStruct(req kmsg.Request, v reflect.Value) layout {
+func fillStruct(req message, v reflect.Value) Layout {
 	tagged := taggedFields[v.Type()]
-	l := layout{encoding: encodedStruct, tagged: len(tagged)}
+	l := Layout{encoding: encodedStruct, tagged: len(tagged)}
 	for i := range v.NumField() {
 		name := v.Type().Field(i).Name
 		if name == "UnknownTags" || name == "Version" && v.Addr().Interface() == any(req) || slices.Contains(tagged, name) {
@@ -99,46 +107,48 @@ func fillStruct(req kmsg.Request, v reflect.Value) layout {
 	return l
 }
 
-// contents is what an encoded request holds.
-type contents struct {
-	// items counts list items and tagged fields. tags counts only the latter.
-	items, tags int
-	// stringBytes is the total length of the strings, and longestString the largest one.
-	stringBytes, longestString int
+// Contents is what an encoded message holds.
+type Contents struct {
+	// Items counts list items and tagged fields. Tags counts only the latter.
+	Items, Tags int
+	// StringBytes is the total length of the strings, and LongestString the largest one.
+	StringBytes, LongestString int
 }
 
-// scan returns the contents of the part of a frame that follows the client id. It does not allocate.
-func (l *layout) scan(body []byte, flexible bool) (contents, error) {
-	s := scanner{Reader: kbin.Reader{Src: body}, flexible: flexible}
+// Scan returns the contents of the part of a frame that begins with the header's tags. It stops counting above
+// itemsMax, and does not allocate.
+func (l *Layout) Scan(body []byte, flexible bool, itemsMax int) (Contents, error) {
+	s := scanner{Reader: kbin.Reader{Src: body}, flexible: flexible, itemsMax: itemsMax}
 	s.skipTags(0) // of the header
 	s.skip(l)
 	if err := s.Complete(); err != nil {
-		return contents{}, fmt.Errorf("%w: %w", wire.ErrMalformed, err)
+		return Contents{}, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
-	return s.contents, nil
+	return s.Contents, nil
 }
 
-// scanner skips over an encoded request. It stops counting above requestItemsMax.
+// scanner skips over an encoded message.
 type scanner struct {
 	kbin.Reader
-	contents
+	Contents
 	flexible bool
+	itemsMax int
 }
 
-func (s *scanner) more() bool { return s.Ok() && s.items <= requestItemsMax }
+func (s *scanner) more() bool { return s.Ok() && s.Items <= s.itemsMax }
 
-func (s *scanner) skip(l *layout) {
+func (s *scanner) skip(l *Layout) {
 	switch l.encoding {
 	case encodedFixed:
 		s.Span(l.size)
 	case encodedString:
 		n := len(s.Span(s.length(l)))
-		s.stringBytes, s.longestString = s.stringBytes+n, max(s.longestString, n)
+		s.StringBytes, s.LongestString = s.StringBytes+n, max(s.LongestString, n)
 	case encodedBytes:
 		s.Span(s.length(l))
 	case encodedList:
 		for n := s.length(l); n > 0 && s.more(); n-- {
-			s.items++
+			s.Items++
 			s.skip(&l.parts[0])
 		}
 	case encodedNullableStruct:
@@ -154,7 +164,7 @@ func (s *scanner) skip(l *layout) {
 }
 
 // length reads the length of a string, a byte string or a list. Null has length 0.
-func (s *scanner) length(l *layout) int {
+func (s *scanner) length(l *Layout) int {
 	switch {
 	case s.flexible:
 		return max(int(s.Uvarint())-1, 0)
@@ -173,9 +183,9 @@ func (s *scanner) skipTags(known int) {
 	}
 	for n := s.Uvarint(); n > 0 && s.more(); n-- {
 		tag, value := s.Uvarint(), s.Span(int(s.Uvarint()))
-		s.items, s.tags = s.items+1, s.tags+1
+		s.Items, s.Tags = s.Items+1, s.Tags+1
 		if int(tag) < known {
-			s.items += len(value) / 2
+			s.Items += len(value) / 2
 		}
 	}
 }
