@@ -34,6 +34,7 @@ var errorCodes = []errorCode{
 	{replica.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},
 	{replica.ErrOffsetNotAvailable, kerr.OffsetNotAvailable},
 	{replica.ErrNotDeletable, kerr.PolicyViolation},
+	{replica.ErrMirrored, kerr.PolicyViolation},
 	{replica.ErrUnconfirmed, kerr.PolicyViolation},
 	{replica.ErrLeaderEpochNotAbove, kerr.NotLeaderForPartition}, // this broker rejected the leader role
 	{replica.ErrStorage, kerr.KafkaStorageError},

@@ -121,7 +121,7 @@ func (r *segmentWriter) fill(segments []*segment) (n int, err error) {
 // If it takes longer, it never sees that the key was deleted.
 func (r *segmentWriter) compactBatch(h recordbatch.Header, batch []byte) error {
 	switch {
-	case h.NextOffset() <= r.end && markerOf(h, batch) != nil:
+	case h.NextOffset() <= r.end && (markerOf(h, batch) != nil || h.IsMarker() && h.ProducerID < 0): // or a mirror's
 		return r.compactMarker(h, batch)
 	case h.NextOffset() > r.end || h.IsControl():
 		return r.keepUnchanged(h, batch)

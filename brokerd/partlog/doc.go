@@ -38,6 +38,8 @@
 // transactions and the last stable offset from its batches (transactions.go). A read_committed read also gets the
 // aborted transactions (aborts.go), and compaction removes them (compact_rewrite.go).
 //
+// A mirror appends the batches of another cluster at their own offsets, without their transactions (mirror.go).
+//
 // # Concurrency
 //
 // A Log is safe for concurrent use. Readers normally take no lock: they use an immutable list of segments and

@@ -101,6 +101,19 @@ func SetLogAppendTime(batch []byte, timestampMs int64) {
 	EditHeader(batch, func() { h.append(batch[:0]) })
 }
 
+// ClearProducer removes the producer id, epoch and sequence from a batch, and updates the checksum. A control batch
+// stays transactional, as all of Kafka's are.
+func ClearProducer(batch []byte) {
+	h := decode(batch)
+	h.ProducerID, h.ProducerEpoch, h.BaseSequence = -1, -1, NoSequence
+	if !h.IsControl() {
+		h.Attributes &^= AttrTransactional
+	}
+	if h != decode(batch) {
+		EditHeader(batch, func() { h.append(batch[:0]) })
+	}
+}
+
 // EmptyBatch returns a batch without records that has the offsets, leader epoch and producer fields of h. See Kafka's
 // DefaultRecordBatch.writeEmptyHeader.
 func (h Header) EmptyBatch() []byte {
@@ -110,4 +123,12 @@ func (h Header) EmptyBatch() []byte {
 	batch := h.append(make([]byte, 0, HeaderBytes))
 	Seal(batch)
 	return batch
+}
+
+// Placeholder returns the header of a batch that only covers offsets. EmptyBatch encodes it.
+func Placeholder(baseOffset int64, lastOffsetDelta, leaderEpoch int32) Header {
+	return Header{
+		BaseOffset: baseOffset, LastOffsetDelta: lastOffsetDelta, LeaderEpoch: leaderEpoch, Magic: magicV2,
+		ProducerID: -1, ProducerEpoch: -1, BaseSequence: NoSequence,
+	}
 }

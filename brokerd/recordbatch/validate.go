@@ -36,6 +36,27 @@ func Validate(b []byte, limits Limits) (Header, error) {
 	return h, h.checkFields(limits.FromCoordinator && h.IsTransactional() && h.BaseSequence == NoSequence)
 }
 
+// controlBytesMax bounds a control batch. A log takes a much larger one for a sign of damage.
+const controlBytesMax = 512
+
+// ValidateStored is Validate for a whole batch with the header h that another broker has stored. It may be a control
+// batch, and compaction may have removed some or all of its records.
+func ValidateStored(b []byte, h Header) error {
+	switch got := crc32.Checksum(b[ChecksumStart:], castagnoli); {
+	case got != h.CRC:
+		return fmt.Errorf("%w: checksum %08x, header says %08x", ErrCorrupt, got, h.CRC)
+	case !h.Codec().known():
+		return fmt.Errorf("%w: %d", ErrUnsupportedCodec, h.Codec())
+	case h.BaseOffset < 0 || h.LastOffsetDelta < 0 || h.BaseOffset >= math.MaxInt64-int64(h.LastOffsetDelta):
+		return fmt.Errorf("%w: base offset %d, last offset delta %d", ErrInvalidRecord, h.BaseOffset, h.LastOffsetDelta)
+	case h.RecordCount < 0 || h.RecordCount-1 > h.LastOffsetDelta:
+		return fmt.Errorf("%w: %d records, last offset delta %d", ErrInvalidRecord, h.RecordCount, h.LastOffsetDelta)
+	case h.IsControl() && len(b) > controlBytesMax:
+		return fmt.Errorf("%w: a control batch of %d bytes", ErrInvalidRecord, len(b))
+	}
+	return nil
+}
+
 func (h Header) checkFields(noSequenceAllowed bool) error {
 	switch {
 	case !h.Codec().known():

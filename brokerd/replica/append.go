@@ -98,10 +98,18 @@ func (p *Partition) prepareAppend(o AppendOptions) (appendContext, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	v := p.view()
-	if err := p.checkAppend(o, v); err != nil {
+	if err := p.checkProduce(o, v); err != nil {
 		return appendContext{}, err
 	}
 	return appendContext{settings: *p.settings, now: v.now, origin: o.Origin}, nil
+}
+
+// checkProduce is checkAppend for producers and coordinators, which must not write to a mirror (I37). mu must be held.
+func (p *Partition) checkProduce(o AppendOptions, v view) error {
+	if p.settings.Mirrored && p.checkLeader(o.LeaderEpoch) == nil { // a follower may not have seen the promotion yet
+		return fmt.Errorf("append to %s: %w", p.name(), ErrMirrored)
+	}
+	return p.checkAppend(o, v)
 }
 
 // checkAppend checks the leadership, the free space and, for acks=all, min.insync.replicas. mu must be held.
@@ -161,7 +169,7 @@ func (p *Partition) write(records []byte, transactional bool, o AppendOptions) (
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	v := p.view()
-	if err := p.checkAppend(o, v); err != nil {
+	if err := p.checkProduce(o, v); err != nil {
 		return Appended{}, err
 	}
 	stamp := int64(-1)

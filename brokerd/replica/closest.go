@@ -38,7 +38,7 @@ func (l *leader) closestFollower(f FetchPartition, caller reader, v view) *int32
 	}
 	for _, id := range l.replicas {
 		p, ok := l.followers[id]
-		if !ok || !l.isr.has(id) || p.condition != conditionHealthy || first < p.start || f.Offset > p.end {
+		if !ok || !l.isr.has(id) || p.condition >= conditionDamaged || first < p.start || f.Offset > p.end {
 			continue
 		}
 		if v.now.Sub(p.fetched) <= caller.silenceMax && l.eligible(id, v) && caller.near(id) {

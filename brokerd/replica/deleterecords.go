@@ -95,12 +95,17 @@ func (s startMoved) done(p *Partition) (done bool, err error) {
 	return err != nil || low >= s.to, err
 }
 
-// deleteRecords advances the log start offset as the leader. It holds roleLock during the disk write, because a replica
-// that became a follower in the meantime might have to truncate below offset.
+// deleteRecords implements a DeleteRecords request.
 func (p *Partition) deleteRecords(offset int64) (startMoved, error) {
+	return p.advanceStart("DeleteRecords request", func() (startMoved, error) { return p.checkDelete(offset) })
+}
+
+// advanceStart advances the log start offset as the leader, to the offset that check returns. It holds roleLock during
+// the disk write, because a replica that became a follower in the meantime might have to truncate below that offset.
+func (p *Partition) advanceStart(rule string, check func() (startMoved, error)) (startMoved, error) {
 	<-p.roleLock
 	defer func() { p.roleLock <- struct{}{} }()
-	moved, err := p.checkDelete(offset)
+	moved, err := check()
 	if err != nil {
 		return startMoved{}, err
 	}
@@ -108,7 +113,7 @@ func (p *Partition) deleteRecords(offset int64) (startMoved, error) {
 	if err := p.log.SetStartOffset(moved.to); err != nil {
 		return startMoved{}, p.deleteFailed(err)
 	}
-	p.logDeleted(from, moved.to, "DeleteRecords request")
+	p.logDeleted(from, moved.to, rule)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.logStartAdvanced()
@@ -121,6 +126,9 @@ func (p *Partition) checkDelete(offset int64) (startMoved, error) {
 	defer p.mu.Unlock()
 	if err := p.checkLeader(noEpoch); err != nil {
 		return startMoved{}, err
+	}
+	if p.settings.Mirrored {
+		return startMoved{}, fmt.Errorf("delete records of %s: %w", p.name(), ErrMirrored)
 	}
 	if p.settings.Compact && !p.settings.Delete {
 		return startMoved{}, fmt.Errorf("delete records of %s: %w", p.name(), ErrNotDeletable)

@@ -21,7 +21,7 @@ import (
 // (docs/internals/design/partition-log.md#full-disks):
 //
 //	free space         the broker
-//	below 2 reserves   applies retention every reclaimInterval
+//	below 2 reserves   applies retention every reclaimInterval, and makes mirrors wait
 //	below 1 reserve    refuses producers, and makes its leaders refuse them
 //	below 1/2          stops copying records, except those of coordinators
 //	below 1/4          also refuses the records of coordinators, and stops compacting
@@ -94,10 +94,11 @@ func (d *directory) measure() {
 		d.logger.Debug("cannot measure the free space", "dir", d.Path, "error", err)
 		return
 	}
+	wasShort := d.space.short()
 	d.space.total.Store(total)
 	d.space.free.Store(free)
-	if d.updateFull(); d.space.full.Load() {
-		d.space.changes.Add(1) // a paused follower may be able to continue
+	if d.updateFull(); wasShort || d.space.short() {
+		d.space.changes.Add(1) // a paused follower or a mirror may be able to continue
 	}
 }
 
@@ -152,6 +153,9 @@ func (d *directory) spend(bytes int) {
 		d.updateFull()
 	}
 }
+
+// short is space.short.
+func (d *directory) short() bool { return d != nil && d.space.short() }
 
 // noteFull marks the directory as full and adds ErrNoSpace to err, if err is a write that did not fit and did no harm.
 // It returns other errors unchanged.

@@ -20,6 +20,7 @@
 //	a follower that diverges      truncate.go; tail.go saves the records first
 //	a leader without followers    leadership_offer.go
 //	consumers                     closest.go chooses their replica; region.go sends from the file
+//	a topic of another cluster    mirror.go
 //	signals to the leader         signals.go
 //	other requests                listoffsets.go, deleterecords.go, transactions.go; request.go, errors.go
 //	reports                       stats.go, backlog.go, fetcher_status.go, directory_report.go

@@ -88,6 +88,11 @@ func (d *PartitionDriver) AppendMarker(marker recordbatch.Marker, o MarkerOption
 	return d.p.appendMarker(marker, o)
 }
 
+// Mirror is Manager.Mirror for this partition.
+func (d *PartitionDriver) Mirror(mayDelete func() bool) Mirror {
+	return Mirror{p: d.p, mayDelete: mayDelete, counters: &counters{}}
+}
+
 // FlushQueued reports whether the partition has asked its directory's committer for a flush.
 func (d *PartitionDriver) FlushQueued() bool {
 	d.p.mu.Lock()

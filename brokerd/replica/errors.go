@@ -28,6 +28,10 @@ var (
 	ErrOffsetNotAvailable = errors.New("the new leader's high watermark has not caught up yet")
 	// ErrNotDeletable is returned by DeleteRecords when cleanup.policy is compact without delete.
 	ErrNotDeletable = errors.New("the topic's cleanup.policy does not include delete")
+	// ErrMirrored is returned to producers and by DeleteRecords while the topic follows another cluster (I37).
+	ErrMirrored = errors.New("the topic is read-only, because it follows a mirror; `skiff mirror promote` ends that")
+	// ErrNotMirrored is returned to a mirror after the promotion, and if the log does not end where the mirror expects.
+	ErrNotMirrored = errors.New("the partition is promoted, or has another writer")
 	// ErrUnconfirmed is returned by DeleteRecords while a restore is unconfirmed, or if the metadata failed validation
 	// (I22).
 	ErrUnconfirmed = errors.New("cannot delete records until the restore is confirmed; run `skiff quorum confirm`")

@@ -69,7 +69,7 @@ type topicSettings struct {
 // result. A delta lists the partitions of a topic together.
 func (i *images) settingsOf(img *fsm.Image, topic string) *topicconfig.Settings {
 	key := topic
-	if len(img.Configs(fsm.TopicResource(topic))) == 0 {
+	if len(img.Configs(fsm.TopicResource(topic))) == 0 && !img.IsMirrored(topic) {
 		key = ""
 	}
 	last := i.lastSettings.Load()

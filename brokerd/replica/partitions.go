@@ -112,7 +112,11 @@ func (s *partitionSet) reconfigured(d *fsm.Delta, img *fsm.Image, self int32) (l
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	for _, r := range d.Configs {
+	resources := slices.Clone(d.Configs)
+	for _, promoted := range d.TopicMirrors {
+		resources = append(resources, fsm.TopicResource(promoted))
+	}
+	for _, r := range resources {
 		topic, ok := img.TopicByName(r.Name)
 		if !ok || r != fsm.TopicResource(r.Name) {
 			continue

@@ -171,7 +171,7 @@ func (p *Partition) successors() []int32 {
 	}
 	return slices.DeleteFunc(slices.Clone(p.leader.isr.committed), func(id int32) bool {
 		f := p.leader.followers[id]
-		return f == nil || f.end < 0 || f.condition != conditionHealthy
+		return f == nil || f.end < 0 || f.condition >= conditionDamaged
 	})
 }
 

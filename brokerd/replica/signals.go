@@ -29,6 +29,8 @@ type condition uint8
 
 const (
 	conditionHealthy condition = iota
+	// conditionShort: the disk will soon reach its reserve. Only a mirrored partition reports it, and the mirror waits.
+	conditionShort
 	// conditionDamaged: the log has a corrupt batch. It gets no consumers, and does not replace a damaged leader.
 	conditionDamaged
 	// conditionFull: the disk has reached its reserve. The leader also refuses producers.
@@ -40,7 +42,8 @@ const (
 
 // conditionBytes has the byte limit of each condition. Every other limit means conditionHealthy.
 var conditionBytes = [...]int32{
-	conditionDamaged: fetchPartitionBytesMax - 2, conditionFull: fetchPartitionBytesMax - 1, conditionPaused: 0,
+	conditionShort: fetchPartitionBytesMax - 3, conditionDamaged: fetchPartitionBytesMax - 2,
+	conditionFull: fetchPartitionBytesMax - 1, conditionPaused: 0,
 }
 
 // encodePosition converts a follower's position to a partition of its request.
@@ -60,7 +63,7 @@ func DecodePosition(q *kmsg.FetchRequestTopicPartition, id fsm.PartitionID, repl
 		ID: id, Offset: q.FetchOffset, LogStartOffset: q.LogStartOffset, MaxBytes: max(int(q.PartitionMaxBytes), 0),
 		CurrentLeaderEpoch: q.CurrentLeaderEpoch, LastFetchedEpoch: q.LastFetchedEpoch,
 	}
-	for c := conditionDamaged; c <= conditionPaused && replicaID != ConsumerReplicaID; c++ {
+	for c := conditionShort; c <= conditionPaused && replicaID != ConsumerReplicaID; c++ {
 		if f.MaxBytes == int(conditionBytes[c]) {
 			f.condition = c
 		}

@@ -28,6 +28,9 @@ func (p *Partition) beginVerification(w partlog.TxnWrite) (partlog.Verification,
 	if err := p.checkLeader(noEpoch); err != nil {
 		return partlog.Verification{}, err
 	}
+	if p.settings.Mirrored {
+		return partlog.Verification{}, fmt.Errorf("append to %s: %w", p.name(), ErrMirrored)
+	}
 	v, err := p.log.BeginVerification(w)
 	if err != nil {
 		return v, fmt.Errorf("append to %s: %w", p.name(), err)
@@ -58,6 +61,13 @@ func (p *Partition) appendMarker(marker recordbatch.Marker, o MarkerOptions) (Ap
 	}
 	if err := p.checkAppend(AppendOptions{Acks: AcksAll, LeaderEpoch: o.LeaderEpoch, Urgent: true}, p.view()); err != nil {
 		return Appended{}, err
+	}
+	if p.settings.Mirrored && !o.Operator && !p.log.InTransaction(marker.ProducerID) {
+		// The marker would take the offset of the source's next record, and after an error the coordinator would retry
+		// for ever. A transaction is open only if a restore has undone the promotion. Its marker may be in the log
+		// already, so the coordinator still waits for the transactional records to be replicated.
+		last := min(p.log.TransactionalEnd(), p.log.EndOffset()) - 1
+		return Appended{ID: p.id, LeaderEpoch: p.leaderEpoch, BaseOffset: last, LastOffset: last, Duplicate: true}, nil
 	}
 	p.log.ForgetReplicated(p.leader.high)
 	began := p.dir.pending().Begin()

@@ -142,7 +142,7 @@ func (p *Partition) retain(now time.Time, trusted bool) error {
 		return nil
 	}
 	policy := partlog.RetentionPolicy{Bytes: -1, Age: -1, UpTo: high, Blocked: p.logBlocked}
-	if trusted && s.Delete {
+	if trusted && s.Delete && !s.Mirrored { // a mirror follows the source's log start offset instead
 		policy.Bytes, policy.Age = s.RetentionBytes, s.Retention
 	}
 	var from, to int64
