@@ -20,6 +20,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
 	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/brokerd/metadata"
+	"github.com/skiffmq/skiff/brokerd/mirror"
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/refusal"
@@ -56,6 +57,7 @@ type Broker struct {
 	transactions  *txn.Coordinator
 	verifier      *txn.Verifier
 	markers       *txn.MarkerSender
+	mirrors       *mirror.Manager
 	server        *kafka.Server
 	// authorizer is nil unless Config.Access is enabled.
 	authorizer *access.Checker
@@ -225,6 +227,7 @@ func (b *Broker) assemble() (err error) {
 		return b.refuseReplicas(err)
 	}
 	markerWriter := b.assembleCoordinators()
+	b.mirrors = b.newMirrors()
 	protected := ""
 	if len(b.cfg.Listeners) > 1 {
 		protected = b.cfg.InterBroker

@@ -11,6 +11,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/logdir"
+	"github.com/skiffmq/skiff/brokerd/mirror"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/series"
 	txnstate "github.com/skiffmq/skiff/brokerd/txn/state"
@@ -112,6 +113,8 @@ type Config struct {
 	Series series.Limits
 	// LagSampleInterval is how often consumer lag is measured; see lag.Config.
 	LagSampleInterval time.Duration
+	// Mirror configures the copying from other clusters.
+	Mirror mirror.Settings
 	// MemoryLimit is the Go runtime's soft memory limit, or 0 if unknown. See BudgetsFor.
 	MemoryLimit int64
 

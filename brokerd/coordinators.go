@@ -46,8 +46,10 @@ func (b *Broker) applyCoordinators(img *fsm.Image) {
 	b.transactions.Apply(img)
 }
 
-// closeCoordinators stops the coordinators, so that they no longer write to the logs. It may be called more than once.
+// closeCoordinators stops the coordinators and the mirrors, so that they no longer write to the logs.
+// It may be called more than once.
 func (b *Broker) closeCoordinators() {
+	b.mirrors.Close()
 	b.verifier.Close()
 	b.transactions.Close()
 	b.markers.Close()

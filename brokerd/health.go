@@ -78,6 +78,7 @@ func (b *Broker) health(img *fsm.Image) *quorumv1.BrokerHealth {
 		Directories:    b.directoryHealth(),
 		FetchFailures:  b.fetchFailures(img),
 		Certificates:   b.listenerCertificates(),
+		Mirrors:        mirrorHealth(b.mirrors.Reports()),
 		HasAuthorizer:  b.authorizer != nil,
 		FailedReplicas: b.failedReplicas(img),
 		MetadataError:  healthText(cmp.Or(b.metadata.Frozen(), b.metadata.Alarm())),
@@ -168,6 +169,10 @@ func shorten(h *quorumv1.BrokerHealth) *quorumv1.BrokerHealth {
 			n), atMost(h.GivenUp, n), atMost(h.FailedReplicas, n)
 		h.Directories, h.Certificates = atMost(h.Directories, 4*n), atMost(h.Certificates, n)
 		h.OldTransactions = atMost(h.OldTransactions, n)
+		for _, m := range h.Mirrors {
+			m.ProblemsOmitted += int32(max(len(m.Problems)-n, 0))
+			m.Problems = atMost(m.Problems, n)
+		}
 		if n == 0 || proto.Size(h) <= client.HealthBytesMax {
 			return h
 		}

@@ -341,6 +341,7 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 	}
 	c.collectAuthorization(out)
 	out.lag(b.lag.Report())
+	out.mirrors(b.mirrors.Reports())
 
 	dirs, leading := b.replicas.LogDirs(nil), b.replicas.Leading()
 	sizes := sizesOf(dirs)

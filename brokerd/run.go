@@ -170,6 +170,7 @@ func (b *Broker) applyMetadata(d *fsm.Delta, img *fsm.Image) {
 	if b.applying && img.Lineage().ID == b.lineage {
 		b.replicas.Apply(d, img)
 		b.applyCoordinators(img)
+		b.mirrors.Apply(d, img)
 		return
 	}
 	if b.applying {
@@ -220,8 +221,10 @@ func (b *Broker) applyWhole(img *fsm.Image) {
 		return
 	}
 	b.lineage = img.Lineage().ID
-	b.replicas.Apply(fsm.Diff(empty, img), img)
+	d := fsm.Diff(empty, img)
+	b.replicas.Apply(d, img)
 	b.applyCoordinators(img)
+	b.mirrors.Apply(d, img)
 }
 
 // handleClaim moves the session to a new active controller without waiting for a timeout. It ignores a repeated claim

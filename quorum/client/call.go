@@ -180,12 +180,13 @@ type services struct {
 	controllerv1.AdminServiceClient
 	controllerv1.BrokerServiceClient
 	controllerv1.SecurityServiceClient
+	controllerv1.MirrorServiceClient
 }
 
 func newServices(conn *grpc.ClientConn) services {
 	return services{
 		controllerv1.NewAdminServiceClient(conn), controllerv1.NewBrokerServiceClient(conn),
-		controllerv1.NewSecurityServiceClient(conn),
+		controllerv1.NewSecurityServiceClient(conn), controllerv1.NewMirrorServiceClient(conn),
 	}
 }
 

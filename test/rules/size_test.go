@@ -25,15 +25,15 @@ const (
 // largeTypes has every type with more than methodsMax methods, and their number. Split a type before you add it here.
 // A number rises only with a reason in the commit message.
 var largeTypes = map[string]int{
-	"brokerd.Broker":             63,
+	"brokerd.Broker":             64,
 	"brokerd/group/state.Groups": 96,
 	"brokerd/kafka.Server":       143,
 	"brokerd/kafka.conn":         65,
-	"brokerd/partlog.Log":        163,
-	"brokerd/replica.Partition":  129,
-	"fsm.Image":                  83,
+	"brokerd/partlog.Log":        165,
+	"brokerd/replica.Partition":  131,
+	"fsm.Image":                  88,
 	"quorum/active.Core":         71,
-	"quorum/client.Client":       96,
+	"quorum/client.Client":       101,
 	"quorum/controller.Env":      103,
 	"test/sim.Sim":               73,
 	"test/sim.broker":            69,

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/mirror/committed"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/inspect/groups/lag"
@@ -315,7 +316,7 @@ func nextRecord(ctx context.Context, leader *kgo.Broker, topic [16]byte, o lag.O
 // firstRecord returns the first record from an offset on that a consumer gets, or else the offset for the next fetch.
 // It does not use franz-go's decoder, which unpacks every record without a limit.
 func firstRecord(p kmsg.FetchResponseTopicPartition, offset int64) (found *lag.Record, next int64, _ error) {
-	aborts := inspect.NewAborts(p.AbortedTransactions)
+	aborts := committed.NewAborts(p.AbortedTransactions)
 	for batch, err := range recordbatch.Split(p.RecordBatches) {
 		h, parseErr := recordbatch.Parse(batch)
 		if err = cmp.Or(err, parseErr); err == nil && !aborts.Hides(h, batch) {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/mirror/committed"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 )
@@ -59,7 +60,7 @@ func (f fetcher) batches(ctx context.Context, s Span, visit func(recordbatch.Hea
 		if err != nil {
 			return s.From, Failure(f.topic.PartitionName(s.Partition), err)
 		}
-		aborts := inspect.NewAborts(resp.AbortedTransactions)
+		aborts := committed.NewAborts(resp.AbortedTransactions)
 		for batch, err := range recordbatch.Split(resp.RecordBatches) {
 			h, parseErr := recordbatch.Parse(batch)
 			if err := cmp.Or(err, parseErr); err != nil {

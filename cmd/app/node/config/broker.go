@@ -73,6 +73,10 @@ type Broker struct {
 	MetricsTopicsMax, MetricsPartitionsMax int32
 	// LagSampleInterval is how often consumer lag is measured.
 	LagSampleInterval time.Duration
+	// MirrorDir has the files of the mirrors, or is empty. The intervals say how often those read their source's topics
+	// and group offsets.
+	MirrorDir                                  string
+	MirrorTopicsInterval, MirrorGroupsInterval time.Duration
 	// RequestBytesMax is the maximum size of a request.
 	RequestBytesMax int32
 	// SendBufferBytes is the send buffer of a connection, if it is positive.
@@ -156,6 +160,9 @@ func readBroker(v *Values) (*Broker, error) {
 		MetricsTopicsMax:          v.int32("admin.metrics.topics.max"),
 		MetricsPartitionsMax:      v.int32("admin.metrics.partitions.max"),
 		LagSampleInterval:         v.millis("admin.metrics.lag.interval.ms"),
+		MirrorDir:                 v.text("mirror.config.dir"),
+		MirrorTopicsInterval:      v.millis("mirror.topics.interval.ms"),
+		MirrorGroupsInterval:      v.millis("mirror.groups.interval.ms"),
 		RequestBytesMax:           v.int32("socket.request.max.bytes"),
 		SendBufferBytes:           v.int32("socket.send.buffer.bytes"),
 		ConnectionIdleMax:         v.millis("connections.max.idle.ms"),

@@ -25,6 +25,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/logdir"
+	"github.com/skiffmq/skiff/brokerd/mirror"
+	"github.com/skiffmq/skiff/brokerd/mirror/source"
 	"github.com/skiffmq/skiff/brokerd/refusal"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/series"
@@ -133,6 +135,17 @@ func openWhenSpace(ctx context.Context, settings brokerd.Config) (*brokerd.Broke
 	}
 }
 
+// mirrorSettings lets the broker read the files in mirror.config.dir.
+func mirrorSettings(cfg *config.Broker) mirror.Settings {
+	s := mirror.Settings{TopicsInterval: cfg.MirrorTopicsInterval, GroupsInterval: cfg.MirrorGroupsInterval}
+	if cfg.MirrorDir != "" {
+		s.Source = func(name string) (source.Settings, error) {
+			return config.LoadSource(filepath.Join(cfg.MirrorDir, name+".properties"))
+		}
+	}
+	return s
+}
+
 // brokerConfig converts the loaded configuration to a [brokerd.Config].
 func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) brokerd.Config {
 	out := brokerd.Config{
@@ -146,8 +159,8 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 		CleanInterval: cfg.CleanInterval, CleanMemory: cfg.CleanMemory, CleanBytesPerSecond: cfg.CleanBytesPerSecond,
 		StrayAge: cfg.StrayRetention, StrayFreeBytesMin: freeBytesMin(cfg), ProducerExpiration: cfg.ProducerExpiration,
 		Series:            series.Limits{Topics: int(cfg.MetricsTopicsMax), Partitions: cmp.Or(int(cfg.MetricsPartitionsMax), -1)},
-		LagSampleInterval: cfg.LagSampleInterval,
-		Topics:            topicDefaults(cfg), AutoCreateTopics: cfg.AutoCreateTopics,
+		LagSampleInterval: cfg.LagSampleInterval, Mirror: mirrorSettings(cfg),
+		Topics: topicDefaults(cfg), AutoCreateTopics: cfg.AutoCreateTopics,
 		AutoCreated: kafka.TopicDefaults(cfg.Topic), Access: cfg.Access,
 		Groups: groupLimits(cfg.Groups), CommitTimeout: cfg.Groups.CommitTimeout,
 		OffsetsTopic: kafka.CoordinatorTopic{

@@ -1,4 +1,4 @@
-package inspect
+package committed
 
 import (
 	"cmp"
