@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
@@ -26,7 +27,15 @@ func (c *Client) PromoteTopics(ctx context.Context, req *controllerv1.PromoteTop
 	return invoke(ctx, c, services.PromoteTopics, req, idempotent)
 }
 
-// FollowTopics creates or changes mirrored topics. It is idempotent.
+// FollowTopics creates or changes mirrored topics. It is idempotent. One request can add only so many partitions, so
+// it repeats the request until the controller has postponed no topic.
 func (c *Client) FollowTopics(ctx context.Context, req *controllerv1.FollowTopicsRequest) (*controllerv1.FollowTopicsResponse, error) {
-	return invoke(ctx, c, services.FollowTopics, req, idempotent)
+	for tries := len(req.GetTopics()); ; tries-- { // each one completes a topic
+		resp, err := invoke(ctx, c, services.FollowTopics, req, idempotent)
+		if tries <= 1 || !slices.ContainsFunc(resp.GetTopics(), func(r *controllerv1.FollowTopicResult) bool {
+			return r.GetError().GetCode() == controllerv1.ErrorCode_ERROR_CODE_THROTTLING_QUOTA_EXCEEDED
+		}) {
+			return resp, err
+		}
+	}
 }

@@ -104,6 +104,13 @@ func (c *configuring) alter(r *controllerv1.AlterConfigsResource) *controllerv1.
 	if err != nil {
 		return err
 	}
+	if r.GetType() == resourceTopic && c.img.IsMirrored(resource.Name) {
+		for _, key := range (topicconfig.Translation{Configs: now}).Changes(c.img.Configs(resource)) {
+			if !topicconfig.IsLocal(key) {
+				return refuseMirrored(c.img, resource.Name, key)
+			}
+		}
+	}
 	for _, key := range slices.Sorted(maps.Keys(now)) {
 		if err := checkConfig(resource, key, now[key]); err != nil {
 			return err

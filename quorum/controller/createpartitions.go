@@ -31,6 +31,8 @@ func CreatePartitions(img *fsm.Image, env *Env, req *controllerv1.CreatePartitio
 		case n > 1:
 			result.Error = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
 				"topic %.60q is in the request %d times", t.GetName(), n)
+		case img.IsMirrored(t.GetName()):
+			result.Error = refuseMirrored(img, t.GetName(), "its partition count")
 		default:
 			result.Returned, result.Error = g.grow(t)
 		}

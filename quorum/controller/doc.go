@@ -18,6 +18,7 @@
 //   - heartbeat.go, sessions.go and broker_probe.go decide when to fence a broker; isr_leave.go moves its partitions.
 //   - dryrun.go, retries.go and late_request.go wrap every admin request.
 //   - restore_*.go recover partitions from the brokers' logs after a restore or an undelete.
+//   - mirror.go has the operator's requests for mirrors, and mirror_follow.go the brokers' request for their topics.
 //   - balance*.go are the [Balancer]. It decides when to plan and which moves start; package planner computes them.
 //     usage.go holds the sizes that it plans with, and remove_brokers.go empties brokers through it.
 //

@@ -239,6 +239,9 @@ func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records [
 			lines = append(lines, soleCopies(before, b.ID)...)
 		}
 	}
+	if len(records) > 0 && records[0].GetTopicMirror().GetPromoted() {
+		lines = append(lines, "a promoted topic cannot follow its source again; records that reach the source later are not copied")
+	}
 	lines = append(lines, e.pendingUncleanElections(before, after)...)
 	lines = append(lines, lostELRs(delta, records)...)
 	if after.Level() > before.Level() {

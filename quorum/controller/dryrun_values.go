@@ -18,7 +18,7 @@ const maxDryRunValues = 1_000
 // notSet is shown for a value that is absent from the metadata.
 const notSet = "not set"
 
-// compareValues adds each changed config, quota, feature, hold and denial to the dry run, with its old and new value.
+// compareValues adds each changed config, quota, feature, hold, denial and mirror to the dry run, with both values.
 func (e *Env) compareValues(r *controllerv1.DryRun, before, after *fsm.Image) {
 	seen := map[string]bool{}
 	for _, record := range r.GetRecords() {
@@ -54,7 +54,20 @@ func (e *Env) valueOf(r *metadatav1.Record) (name string, value func(*fsm.Image)
 	if name := cmp.Or(r.GetDeniedCertificate().GetName(), r.GetRemoveDeniedCertificate().GetName()); name != "" {
 		return "certificates of " + name, func(img *fsm.Image) string { return denialValue(img, name) }
 	}
+	if name := cmp.Or(r.GetMirror().GetName(), r.GetRemoveMirror().GetName()); name != "" {
+		return "mirror " + name, func(img *fsm.Image) string { return valueOrNone(img.Mirror(name)) }
+	}
+	if name := r.GetTopicMirror().GetTopic(); name != "" {
+		return "topic " + name, func(img *fsm.Image) string { return valueOrNone(img.TopicMirror(name)) }
+	}
 	return "", nil
+}
+
+func valueOrNone[V fmt.Stringer](value V, exists bool) string {
+	if !exists {
+		return "none"
+	}
+	return value.String()
 }
 
 func denialValue(img *fsm.Image, name string) string {

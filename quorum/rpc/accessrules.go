@@ -127,6 +127,12 @@ var accessRules = map[string]accessRule{
 	controllerv1.SecurityService_DenyCertificate_FullMethodName:        {acl: alterCluster},
 	controllerv1.SecurityService_AllowCertificate_FullMethodName:       {acl: alterCluster},
 	controllerv1.SecurityService_ListDeniedCertificates_FullMethodName: {acl: describeCluster},
+
+	controllerv1.MirrorService_CreateMirror_FullMethodName:  {acl: alterCluster},
+	controllerv1.MirrorService_AlterMirror_FullMethodName:   {acl: alterCluster},
+	controllerv1.MirrorService_DeleteMirror_FullMethodName:  {acl: alterCluster},
+	controllerv1.MirrorService_PromoteTopics_FullMethodName: {acl: alterCluster},
+	controllerv1.MirrorService_FollowTopics_FullMethodName:  {roles: brokers, sender: senderID},
 }
 
 // senderID returns the node id in a message that a node sends about itself. It is negative if there is none.

@@ -47,10 +47,11 @@ var growing = map[string]bool{
 	"AlterConfigs": true, "AlterReassignments": true,
 	"AlterClientQuotas": true, "UpdateFeatures": true, "ElectLeaders": true, "ApplyBalance": true,
 	"CreateAcls": true, "AlterScramCredentials": true, "CreateDelegationToken": true,
+	"CreateMirror": true, "FollowTopics": true,
 }
 
 // checkDiskSpace rejects requests that enlarge the metadata or move data while the quorum's disks are nearly full.
-// Deletions, fencing and the brokers' own requests continue, because they are small and keep partitions available.
+// Deletions, fencing and the brokers' other requests continue, because they are small and keep partitions available.
 func (d Deps) checkDiskSpace(kind string) error {
 	if d.DiskFullReason == nil || !growing[kind] {
 		return nil

@@ -57,6 +57,7 @@ func (i identity) check(ctx context.Context, method string) (metadata.MD, error)
 func checksLineage(method string) bool {
 	return strings.HasPrefix(method, "/"+controllerv1.BrokerService_ServiceDesc.ServiceName+"/") ||
 		strings.HasPrefix(method, "/"+controllerv1.SecurityService_ServiceDesc.ServiceName+"/") ||
+		strings.HasPrefix(method, "/"+controllerv1.MirrorService_ServiceDesc.ServiceName+"/") ||
 		strings.HasPrefix(method, "/"+controllerv1.AdminService_ServiceDesc.ServiceName+"/")
 }
 

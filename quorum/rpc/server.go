@@ -106,6 +106,7 @@ func RegisterServices(s grpc.ServiceRegistrar, d Deps) {
 	})
 	controllerv1.RegisterAdminServiceServer(s, &adminService{Deps: d, planning: make(chan struct{}, 1)})
 	controllerv1.RegisterSecurityServiceServer(s, &securityService{Deps: d})
+	controllerv1.RegisterMirrorServiceServer(s, &mirrorService{Deps: d})
 	controllerv1.RegisterMetadataServiceServer(s, &metadataService{
 		Deps: d, slots: make(chan struct{}, maxFollowers), forPublic: newPublicService(d),
 	})
