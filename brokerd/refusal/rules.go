@@ -159,7 +159,8 @@ func addExceptions(add func(rule, ...string)) {
 		"TLS certificate or its CA expires soon", "TLS reload failed, keeping the previous certificates",
 		"log directory is full; refusing records until space is freed",
 		"log directory failed; its replicas are offline", "log directory is unusable; starting without it",
-		"a disk hangs; reporting all log directories as unwritable", "the quorum has lost committed metadata")
+		"a disk hangs; reporting all log directories as unwritable", "the quorum has lost committed metadata",
+		"mirror has a problem")
 	// The broker repairs these errors, or doctor reports what remains of them.
 	add(rule{level: note},
 		"replica is damaged; check the disk", "skipping damaged metadata snapshot",
