@@ -1,5 +1,5 @@
 // Package cli assembles the skiff command line from its sub-packages, which are cut by noun. Each imports only those
-// after it: run, diagnose, brokers, restore, voters, manifests, data, security, profiles, session.
+// after it: run, diagnose, brokers, restore, voters, mirrors, manifests, data, security, profiles, session.
 //
 // A command is a function that takes the session, in the file of its noun: `skiff topic create` is in data/topic.go.
 // A long command has a file of its own, such as data/topic_undelete.go.
@@ -18,6 +18,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/cli/data"
 	"github.com/skiffmq/skiff/cmd/app/cli/diagnose"
 	"github.com/skiffmq/skiff/cmd/app/cli/manifests"
+	"github.com/skiffmq/skiff/cmd/app/cli/mirrors"
 	"github.com/skiffmq/skiff/cmd/app/cli/profiles"
 	"github.com/skiffmq/skiff/cmd/app/cli/restore"
 	"github.com/skiffmq/skiff/cmd/app/cli/run"
@@ -66,7 +67,7 @@ func Command() *cobra.Command {
 		diagnose.DebugCommand(), restore.LogCommand(), versionCommand())
 	addHelpGroup(root, "Maintain and repair:",
 		quorumCommand(), brokers.BrokerCommand(), restore.SnapshotCommand(), brokers.BalanceCommand(),
-		brokers.ReassignCommand(), brokers.ElectCommand(), brokers.FeatureCommand())
+		brokers.ReassignCommand(), brokers.ElectCommand(), brokers.FeatureCommand(), mirrors.Command())
 	addHelpGroup(root, toolGroup, profiles.Command())
 	root.SetHelpCommandGroupID(toolGroup)
 	root.SetCompletionCommandGroupID(toolGroup)

@@ -21,7 +21,7 @@ import (
 func Isolate() error {
 	// Not even root can create this directory, so a test that needs profiles must set its own file.
 	err := os.Setenv(profile.FileVariable, "/proc/skiff-test/profiles.yaml")
-	for _, name := range []string{"SKIFF_PROFILE", "SKIFF_CONTROLLERS", "SKIFF_COMMAND_CONFIG", "SKIFF_DATA", "COLUMNS", "TERM"} {
+	for _, name := range []string{"SKIFF_PROFILE", "SKIFF_CONTROLLERS", "SKIFF_COMMAND_CONFIG", "SKIFF_DATA", "SKIFF_SOURCE_CONFIG", "COLUMNS", "TERM"} {
 		err = errors.Join(err, os.Unsetenv(name))
 	}
 	// `skiff apply` would ask for confirmations on the controlling terminal. A session's leader would hang it up.
