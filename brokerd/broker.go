@@ -227,7 +227,6 @@ func (b *Broker) assemble() (err error) {
 		return b.refuseReplicas(err)
 	}
 	markerWriter := b.assembleCoordinators()
-	b.mirrors = b.newMirrors()
 	protected := ""
 	if len(b.cfg.Listeners) > 1 {
 		protected = b.cfg.InterBroker
@@ -238,7 +237,7 @@ func (b *Broker) assemble() (err error) {
 	b.server, err = kafka.New(kafka.Config{
 		NodeID: b.cfg.NodeID, Security: b.cfg.security(), BrokerEpoch: b.session.epoch,
 		Image: b.metadata.Image, Await: b.metadata.Await, Authorizer: b.authorizer,
-		Replicas: b.replicas, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic,
+		Replicas: b.replicas, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Copying: b.mirrors.Copying,
 		Controller: b.client, ClusterID: b.client.ClusterID,
 		Transactions: b.transactions, Verifier: b.verifier, Markers: markerWriter, TransactionsTopic: b.cfg.TransactionsTopic,
 		AutoCreateTopics: b.cfg.AutoCreateTopics, AutoCreated: b.cfg.AutoCreated,
@@ -267,15 +266,20 @@ func (b *Broker) replicaConfig() replica.Config {
 		Security:  b.cfg.interBrokerSecurity(),
 		Misplaced: b.assigner.nudge,
 		Journal:   b.cfg.Journal,
-		Log:       partlog.Options{Timestamps: recordbatch.Timestamps(plainBytesMax), FS: b.cfg.LogFS, ProducerExpiration: b.cfg.ProducerExpiration},
-		Logger:    b.logger.Named("replica"),
+		Log: partlog.Options{
+			Timestamps: recordbatch.Timestamps(plainBytesMax), FS: b.cfg.LogFS, ProducerExpiration: b.cfg.ProducerExpiration,
+		},
+		Logger: b.logger.Named("replica"),
 	}
 }
 
 // refuseReplicas returns a refusal if a replica exists in two directories, because the operator must choose one.
 func (b *Broker) refuseReplicas(err error) error {
 	if double, ok := errors.AsType[*replica.DoubleReplicaError](err); ok {
-		return &exit.Error{Code: exit.CodeRefused, Cause: double.Error(), Fix: "move one of the two copies out of log.dirs; " + b.directoryHint(double.ID), Err: err}
+		return &exit.Error{
+			Code: exit.CodeRefused, Cause: double.Error(),
+			Fix: "move one of the two copies out of log.dirs; " + b.directoryHint(double.ID), Err: err,
+		}
 	}
 	return fmt.Errorf("open replicas: %w", err)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
-// assembleCoordinators creates the coordinators of groups and transactions. They use the Kafka server only after
-// applyCoordinators, so it can be created later.
+// assembleCoordinators creates the coordinators of groups and transactions, and the mirrors. They use the Kafka server
+// only after applyCoordinators, so it can be created later.
 func (b *Broker) assembleCoordinators() *txn.MarkerWriter {
 	budgets, logger := BudgetsFor(b.cfg.MemoryLimit), b.logger.Named("txn")
 	b.groups = group.New(group.Config{
@@ -36,6 +36,7 @@ func (b *Broker) assembleCoordinators() *txn.MarkerWriter {
 		Connect: func(ctx context.Context, broker int32) (*wire.Conn, error) { return peers.Connect(ctx, broker, "lag") },
 		Limits:  b.cfg.Series, Interval: b.cfg.LagSampleInterval, Logger: b.logger.Named("lag"),
 	})
+	b.mirrors = b.newMirrors(peers)
 	return writer
 }
 

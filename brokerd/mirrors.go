@@ -2,15 +2,19 @@ package brokerd
 
 import (
 	"cmp"
+	"context"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skiffmq/skiff/brokerd/lag"
 	"github.com/skiffmq/skiff/brokerd/mirror"
 	"github.com/skiffmq/skiff/brokerd/mirror/source"
+	"github.com/skiffmq/skiff/brokerd/txn"
+	"github.com/skiffmq/skiff/internal/wire"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-func (b *Broker) newMirrors() *mirror.Manager {
+func (b *Broker) newMirrors(peers txn.Peers) *mirror.Manager {
 	settings := b.cfg.Mirror
 	settings.TopicsInterval = cmp.Or(settings.TopicsInterval, mirror.DefaultTopicsInterval)
 	settings.GroupsInterval = cmp.Or(settings.GroupsInterval, mirror.DefaultGroupsInterval)
@@ -19,6 +23,14 @@ func (b *Broker) newMirrors() *mirror.Manager {
 		FollowTopics: b.client.FollowTopics, Static: b.cfg.Topics, ReplicationFactor: b.cfg.AutoCreated.ReplicationFactor,
 		Memory:        source.NewMemory(int(BudgetsFor(b.cfg.MemoryLimit).Replication), b.cfg.Limits.RequestBytesMax),
 		PlainBytesMax: plainBytesFor(b.cfg.MemoryLimit), Dial: b.cfg.Dial, Logger: b.logger.Named("mirror"),
+		Groups: mirror.Coordinator{
+			Coordinates: b.groups.Coordinates, Copy: b.groups.Copy, BytesMax: int(BudgetsFor(b.cfg.MemoryLimit).Groups),
+			CreateTopic: func(ctx context.Context) error { return b.server.CreateOffsetsTopic(ctx) },
+			Leaders: lag.Config{
+				NodeID: b.cfg.NodeID, Backlog: b.replicas.Backlog,
+				Connect: func(ctx context.Context, id int32) (*wire.Conn, error) { return peers.Connect(ctx, id, "mirror") },
+			},
+		},
 	})
 }
 

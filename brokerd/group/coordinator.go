@@ -143,9 +143,19 @@ func (c *Coordinator) Handle(ctx context.Context, group string, call machine.Cal
 	return resp
 }
 
+// Coordinates reports whether this broker leads the partition of a group.
+func (c *Coordinator) Coordinates(group string) bool { return c.shards.Find(group) != nil }
+
+// Copy stores offsets of another cluster, and waits for the in-sync replicas.
+func (c *Coordinator) Copy(ctx context.Context, req *state.Copy) *state.CopyResult {
+	return c.Handle(ctx, req.Group, machine.Call{Request: req}).(*state.CopyResult)
+}
+
 // WriteMarker ends a transaction in a partition of the offsets topic, and waits for the in-sync replicas. The marker
 // goes through the shard, so that the pending offsets follow the log. It returns the error for WriteTxnMarkers, or nil.
-func (c *Coordinator) WriteMarker(ctx context.Context, id fsm.PartitionID, m recordbatch.Marker, o replica.MarkerOptions) *kerr.Error {
+func (c *Coordinator) WriteMarker(
+	ctx context.Context, id fsm.PartitionID, m recordbatch.Marker, o replica.MarkerOptions,
+) *kerr.Error {
 	s := c.shards.Of(id)
 	if s == nil || o.LeaderEpoch >= 0 && o.LeaderEpoch != s.LeaderEpoch() {
 		return kerr.NotLeaderForPartition
@@ -242,7 +252,9 @@ func (c *consumerCounts) add(change consumer.Counts) {
 }
 
 func (c *consumerCounts) load() consumer.Counts {
-	return consumer.Counts{Groups: c.groups.Load(), Members: c.members.Load(), Assignments: c.assignments.Load(), Expired: c.expired.Load()}
+	return consumer.Counts{
+		Groups: c.groups.Load(), Members: c.members.Load(), Assignments: c.assignments.Load(), Expired: c.expired.Load(),
+	}
 }
 
 // Progress is a copy of the committed offsets in one partition of the offsets topic.
@@ -258,7 +270,9 @@ func (c *Coordinator) Progress(ctx context.Context) []Progress {
 	var all []Progress
 	for _, s := range c.shards.All() {
 		// Records that a tool has written can put a group into a second partition. No request reaches that copy.
-		groups := slices.DeleteFunc(progressOf(ctx, s), func(g state.GroupProgress) bool { return c.shards.Find(g.Group) != s })
+		groups := slices.DeleteFunc(progressOf(ctx, s), func(g state.GroupProgress) bool {
+			return c.shards.Find(g.Group) != s
+		})
 		if len(groups) > 0 {
 			all = append(all, Progress{Groups: groups, Coordinated: s.Serving})
 		}

@@ -103,7 +103,10 @@ func (s *Server) listOffset(
 		out.ErrorCode = code
 		return
 	}
-	if find.asBroker {
+	if find.asBroker && lag.FromMirror(req) && (s.config.Copying == nil || !s.config.Copying(id)) {
+		out.ErrorCode = kerr.OffsetNotAvailable.Code
+		return
+	} else if find.asBroker {
 		high, timestamps, err := s.config.Replicas.Backlog(id, p.CurrentLeaderEpoch, lag.Offsets(&p))
 		if out.ErrorCode = s.code(err); err == nil {
 			out.Offset = high

@@ -51,6 +51,8 @@ type Config struct {
 	Transactions *txn.Coordinator
 	Verifier     *txn.Verifier
 	Markers      *txn.MarkerWriter
+	// Copying is mirror.Manager.Copying. It may be nil.
+	Copying func(fsm.PartitionID) bool
 	// OffsetsTopic and TransactionsTopic configure the creation of __consumer_offsets and __transaction_state.
 	OffsetsTopic, TransactionsTopic CoordinatorTopic
 	// Controller forwards requests to the active controller.

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
@@ -46,6 +47,22 @@ func (s *Server) createCoordinatorTopic(ctx context.Context, c *call, name strin
 	ctx, cancel := s.untilDraining(ctx)
 	defer cancel()
 	s.autoCreate.await(ctx, name)
+}
+
+// CreateOffsetsTopic creates __consumer_offsets on the broker's own behalf. It succeeds if the topic exists.
+func (s *Server) CreateOffsetsTopic(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, autoCreateTimeout)
+	defer cancel()
+	resp, err := s.config.Controller.CreateTopics(ctx, &controllerv1.CreateTopicsRequest{
+		Context: &controllerv1.RequestContext{RequestId: newRequestID()},
+		Topics:  []*controllerv1.CreatableTopic{s.config.OffsetsTopic.creatable(s.config.Image(), fsm.OffsetsTopic)},
+	})
+	for _, t := range resp.GetTopics() {
+		if e := t.GetError(); e != nil && e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
+			return errors.New(s.autoCreate.refusalText(fsm.OffsetsTopic, e))
+		}
+	}
+	return err
 }
 
 func (s *Server) coordinatorTopic(name string) CoordinatorTopic {
@@ -102,10 +119,14 @@ func (t CoordinatorTopic) creatable(img *fsm.Image, name string) *controllerv1.C
 	}
 	if name == fsm.TransactionsTopic {
 		configs = append(configs,
-			&controllerv1.TopicConfig{Key: topicconfig.MinInSyncReplicas, Value: proto.String(strconv.Itoa(int(min(t.MinISR, t.Replicas))))},
+			&controllerv1.TopicConfig{
+				Key: topicconfig.MinInSyncReplicas, Value: proto.String(strconv.Itoa(int(min(t.MinISR, t.Replicas)))),
+			},
 			&controllerv1.TopicConfig{Key: topicconfig.FlushMessages, Value: proto.String("1")},
 			&controllerv1.TopicConfig{Key: topicconfig.UncleanLeaderElectionEnable, Value: proto.String("false")},
 		)
 	}
-	return &controllerv1.CreatableTopic{Name: name, NumPartitions: t.Partitions, ReplicationFactor: int32(factor), Configs: configs}
+	return &controllerv1.CreatableTopic{
+		Name: name, NumPartitions: t.Partitions, ReplicationFactor: int32(factor), Configs: configs,
+	}
 }

@@ -18,6 +18,8 @@ const (
 	// tagOffsets is on each partition of the request, and tagTimestamps on each partition of the response.
 	tagOffsets
 	tagTimestamps
+	// tagMirror marks the request of a mirror; see Config.Copying.
+	tagMirror
 )
 
 const (
@@ -85,8 +87,13 @@ func readResponse(resp kmsg.Response, ends []*end) error {
 }
 
 // FromCoordinator reports whether a request claims to come from the Sampler of a broker.
-func FromCoordinator(req *kmsg.ListOffsetsRequest) (found bool) {
-	req.UnknownTags.Each(func(key uint32, _ []byte) { found = found || key == tagCoordinator })
+func FromCoordinator(req *kmsg.ListOffsetsRequest) bool { return hasTag(req, tagCoordinator) }
+
+// FromMirror reports whether such a request wants only the partitions that a mirror is copying.
+func FromMirror(req *kmsg.ListOffsetsRequest) bool { return hasTag(req, tagMirror) }
+
+func hasTag(req *kmsg.ListOffsetsRequest, tag uint32) (found bool) {
+	req.UnknownTags.Each(func(key uint32, _ []byte) { found = found || key == tag })
 	return found
 }
 

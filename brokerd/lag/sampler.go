@@ -3,14 +3,11 @@ package lag
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/brokerd/series"
@@ -33,7 +30,7 @@ const (
 	idleAfter = 24 * time.Hour
 )
 
-// Config configures a Sampler. All fields but Limits and Interval are required.
+// Config configures a Sampler. All fields but Limits, Interval and Copying are required.
 type Config struct {
 	// NodeID is this broker's id.
 	NodeID int32
@@ -43,6 +40,8 @@ type Config struct {
 	Backlog func(id fsm.PartitionID, leaderEpoch int32, offsets []int64) (high int64, timestamps []int64, err error)
 	// Connect connects to another broker.
 	Connect func(ctx context.Context, broker int32) (*wire.Conn, error)
+	// Copying, if set, is mirror.Manager.Copying. A partition then has a high watermark only while a mirror copies it.
+	Copying func(fsm.PartitionID) bool
 	// Image returns the broker's current metadata.
 	Image  func() *fsm.Image
 	Limits series.Limits
@@ -58,7 +57,7 @@ type Sampler struct {
 
 	// Run owns the following.
 	chooser series.Chooser[Key]
-	leaders map[int32]*leader
+	leaders *Leaders
 }
 
 // sample is the result of a round. It is never changed.
@@ -85,7 +84,7 @@ type Report struct {
 // New returns a Sampler.
 func New(cfg Config) *Sampler {
 	cfg.Interval = cmp.Or(cfg.Interval, defaultInterval)
-	return &Sampler{cfg: cfg, chooser: series.Chooser[Key]{Limits: cfg.Limits}, leaders: map[int32]*leader{}}
+	return &Sampler{cfg: cfg, chooser: series.Chooser[Key]{Limits: cfg.Limits}, leaders: NewLeaders(cfg)}
 }
 
 // Report returns the result of the last round, without the groups that have moved to another broker since. It is empty
@@ -112,7 +111,7 @@ func (s *Sampler) Run(ctx context.Context) {
 	for pause := s.cfg.Interval; sleep.For(ctx, pause); {
 		pause = s.round(ctx)
 	}
-	s.keepLeaders(nil)
+	s.leaders.Close()
 }
 
 // round takes one sample, and returns the pause before the next.
@@ -134,7 +133,9 @@ func (s *Sampler) round(ctx context.Context) time.Duration {
 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	s.askLeaders(ctx, img, ends)
+	if err := s.leaders.askAll(ctx, img, ends); err != nil {
+		s.cfg.Logger.Debug("cannot read the end offsets for consumer lag", "error", err)
+	}
 
 	next := &sample{expires: now.Add(2 * (pause + timeout))}
 	for i, p := range progress {
@@ -184,108 +185,4 @@ func reportOf(topics []*Topic, ends map[fsm.PartitionID]*end, now time.Time) (r 
 		}
 	}
 	return r
-}
-
-// deniedPause is the pause after a broker has denied a request. Each attempt adds lines to its audit log.
-const deniedPause = 10 * time.Minute
-
-// leader is the connection to one process of another broker. One goroutine at a time uses it.
-type leader struct {
-	brokerEpoch int64
-	// conn is nil before the first request and after an error.
-	conn *wire.Conn
-	// deniedAt is the time of the last denial.
-	deniedAt time.Time
-}
-
-// askLeaders fills in the ends. It asks all brokers at once, so that a slow one does not use up the time of the others.
-func (s *Sampler) askLeaders(ctx context.Context, img *fsm.Image, ends map[fsm.PartitionID]*end) {
-	byLeader := map[int32][]*end{}
-	for id, e := range ends {
-		if p, ok := img.Partition(id); ok && p.Leader != fsm.NoLeader {
-			e.leaderEpoch, byLeader[p.Leader] = p.LeaderEpoch, append(byLeader[p.Leader], e)
-		}
-	}
-	own := byLeader[s.cfg.NodeID]
-	delete(byLeader, s.cfg.NodeID)
-	epochs := map[int32]int64{}
-	for id := range byLeader {
-		if b, ok := img.Broker(id); ok {
-			epochs[id] = b.Epoch
-		}
-	}
-	s.keepLeaders(epochs)
-	var asking sync.WaitGroup
-	for id, l := range s.leaders {
-		asking.Go(func() {
-			if err := s.ask(ctx, id, l, byLeader[id]); err != nil {
-				s.cfg.Logger.Debug("cannot read the end offsets for consumer lag", "broker", id, "error", err)
-			}
-		})
-	}
-	for _, e := range own {
-		if ctx.Err() != nil {
-			break
-		}
-		high, timestamps, err := s.cfg.Backlog(e.id, e.leaderEpoch, e.offsets)
-		if err == nil { // otherwise the lag is unknown
-			e.high, e.timestamps = high, timestamps
-		}
-	}
-	asking.Wait()
-}
-
-// keepLeaders makes s.leaders match epochs, which maps brokers to their broker epochs. It closes all other connections.
-func (s *Sampler) keepLeaders(epochs map[int32]int64) {
-	for id, l := range s.leaders {
-		if epoch, needed := epochs[id]; !needed || epoch != l.brokerEpoch {
-			l.disconnect()
-			delete(s.leaders, id)
-		}
-	}
-	for id, epoch := range epochs {
-		if s.leaders[id] == nil {
-			s.leaders[id] = &leader{brokerEpoch: epoch}
-		}
-	}
-}
-
-func (l *leader) disconnect() {
-	if l.conn != nil {
-		_ = l.conn.Close() // no request is in flight
-		l.conn = nil
-	}
-}
-
-// ask sends the requests for one broker, one at a time. It stops at the first that fails.
-func (s *Sampler) ask(ctx context.Context, broker int32, l *leader, ends []*end) error {
-	if time.Since(l.deniedAt) < deniedPause {
-		return nil
-	}
-	slices.SortFunc(ends, func(a, b *end) int { return cmp.Compare(a.topic, b.topic) })
-	for len(ends) > 0 {
-		reused := l.conn != nil
-		if !reused {
-			var err error
-			if l.conn, err = s.cfg.Connect(ctx, broker); err != nil {
-				return err
-			}
-		}
-		req, n := requestFor(ends)
-		resp, err := l.conn.Request(ctx, req)
-		if err != nil {
-			if l.disconnect(); reused && ctx.Err() == nil {
-				continue // the broker may have closed an idle connection
-			}
-			return err
-		}
-		if err := readResponse(resp, ends[:n]); err != nil {
-			if errors.Is(err, kerr.TopicAuthorizationFailed) {
-				l.deniedAt = time.Now()
-			}
-			return err
-		}
-		ends = ends[n:]
-	}
-	return nil
 }

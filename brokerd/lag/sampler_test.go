@@ -78,7 +78,7 @@ func measureAt(f *fakeLeader, l *leader, topics ...*Topic) {
 	for _, e := range ends {
 		list = append(list, e)
 	}
-	if err := New(Config{Connect: f.connect}).ask(f.t.Context(), 2, l, list); err != nil && f.code == 0 {
+	if err := New(Config{Connect: f.connect}).leaders.ask(f.t.Context(), 2, l, list); err != nil && f.code == 0 {
 		f.t.Error(err)
 	}
 	reportOf(topics, ends, time.UnixMilli(1000))

@@ -16,6 +16,7 @@
 //	fetcher.go              one connection and fetch session for each broker of the source
 //	topics.go               one broker creates the topics, and copies their partition counts and configs
 //	groups.go               each broker copies the offsets of the groups that it coordinates
+//	groups_seen.go          it remembers the source's offsets, to notice commits on both sides
 //	problem.go, report.go   the health report, the metrics and the log
 //
 // A partition belongs to one goroutine at a time: the router, or the fetcher that the router has passed it to. Only
@@ -25,5 +26,6 @@
 //
 //	I36  A mirrored log has no aborted or undecided record, and no producer id.
 //	I37  A partition has one writer at a time: the mirror, or the producers and their coordinators.
+//	I38  A copied group offset is at most the high watermark, and never replaces one that was committed here.
 //	I39  A partition stops if the source has lost its last records. A mirror never truncates a log.
 package mirror

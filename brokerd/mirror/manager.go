@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net"
@@ -41,6 +42,7 @@ type Config struct {
 	Replica func(fsm.PartitionID) (replica.Mirror, error)
 	// FollowTopics calls the active controller.
 	FollowTopics func(context.Context, *controllerv1.FollowTopicsRequest) (*controllerv1.FollowTopicsResponse, error)
+	Groups       Coordinator
 	// Static has this broker's defaults for topic configs, and ReplicationFactor its default.replication.factor or 0.
 	Static            topicconfig.Static
 	ReplicationFactor int32
@@ -68,6 +70,7 @@ type Manager struct {
 // New returns a Manager. Its mirrors start with Apply.
 func New(cfg Config) *Manager {
 	m := &Manager{cfg: cfg, mirrors: map[string]*mirror{}}
+	m.cfg.Groups.Leaders.Copying = m.Copying
 	m.life, m.end = context.WithCancel(context.Background())
 	return m
 }
@@ -105,6 +108,21 @@ func (m *Manager) Close() {
 	m.end()
 	m.mu.Unlock()
 	m.running.Wait()
+}
+
+// Copying reports whether this broker leads a mirrored partition, and its last check and fetch have succeeded. Only
+// then do the offsets of the source's groups mean the same records here.
+func (m *Manager) Copying(id fsm.PartitionID) (active bool) {
+	m.mu.Lock()
+	var found *partition
+	for _, running := range m.mirrors {
+		found = cmp.Or(found, running.partitions.load()[id])
+	}
+	m.mu.Unlock()
+	if found != nil {
+		found.update(func(s *progress) { active = s.active })
+	}
+	return active
 }
 
 // Reports returns the last report of each mirror, sorted by name. It waits for neither the disk nor the source.

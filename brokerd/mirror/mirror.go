@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/skiffmq/skiff/brokerd/lag"
 	"github.com/skiffmq/skiff/brokerd/mirror/source"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
@@ -25,6 +26,7 @@ type mirror struct {
 	// partitions are the led ones. They outlive a change of the record, so that a stopped one stays stopped.
 	partitions *partitionSet
 	reporter   *reporter
+	seen       *seenGroups
 	// changed signals a new image that concerns mirrors.
 	changed chan struct{}
 }
@@ -33,6 +35,7 @@ func newMirror(cfg *Config, record fsm.Mirror, image func() *fsm.Image, stop con
 	m := &mirror{
 		cfg: cfg, name: record.Name, clusterID: record.SourceClusterID, image: image, stop: stop,
 		logger: cfg.Logger.With("mirror", record.Name), partitions: &partitionSet{}, changed: make(chan struct{}, 1),
+		seen: &seenGroups{groups: map[string]*seenGroup{}},
 	}
 	m.source = source.New(source.Config{
 		ClusterID: m.clusterID, ClientID: fmt.Sprintf("skiff-mirror-%s-%d", m.name, cfg.NodeID),
@@ -83,6 +86,9 @@ func (m *mirror) runRecord(ctx context.Context, record fsm.Mirror) {
 		topics := &topicFollower{cfg: m.cfg, record: record, selector: selector, source: m.source, image: m.image}
 		copying.Go(func() { router.run(copyCtx) })
 		copying.Go(func() { m.repeat(copyCtx, "topics", m.cfg.TopicsInterval, topics.round) })
+		if record.Groups != "" {
+			copying.Go(func() { m.copyGroups(copyCtx, selector) })
+		}
 	}
 	for {
 		select {
@@ -97,6 +103,15 @@ func (m *mirror) runRecord(ctx context.Context, record fsm.Mirror) {
 		m.partitions.update(img, m.name, m.cfg.NodeID)
 		signal(router.wake)
 	}
+}
+
+func (m *mirror) copyGroups(ctx context.Context, selector fsm.MirrorSelector) {
+	groups := &groupCopier{
+		cfg: m.cfg, name: m.name, selector: selector, source: m.source, image: m.image,
+		leaders: lag.NewLeaders(m.cfg.Groups.Leaders), seen: m.seen,
+	}
+	defer groups.leaders.Close()
+	m.repeat(ctx, "groups", m.cfg.GroupsInterval, groups.round)
 }
 
 // repeat calls round until ctx is done, and reports the problems of the last call. After an error it retries sooner.

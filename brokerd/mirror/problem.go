@@ -30,6 +30,8 @@ const (
 	causeLocal           = quorumv1.MirrorCause_MIRROR_CAUSE_LOCAL
 	causeSkipped         = quorumv1.MirrorCause_MIRROR_CAUSE_SKIPPED
 	causeOpenTransaction = quorumv1.MirrorCause_MIRROR_CAUSE_OPEN_TRANSACTION
+	causeGroupOffsets    = quorumv1.MirrorCause_MIRROR_CAUSE_GROUP_OFFSETS
+	causeBothSides       = quorumv1.MirrorCause_MIRROR_CAUSE_GROUP_ON_BOTH_SIDES
 )
 
 var (
@@ -81,7 +83,9 @@ func (p problem) stops() bool { return p.cause >= causeDiverged && p.cause <= ca
 // grace returns how long a problem must last to be reported. An election on either side causes brief errors, and a
 // transaction is normally open for a moment.
 func (p problem) grace() time.Duration {
-	if p.cause == causeOpenTransaction {
+	if p.cause == causeGroupOffsets {
+		return 3 * DefaultGroupsInterval / 2 // the next round has failed too
+	} else if p.cause == causeOpenTransaction {
 		return 10 * time.Second
 	} else if p.cause == causeSource || p.cause == causeLocal {
 		return 3 * time.Second

@@ -26,8 +26,8 @@ const (
 // A number rises only with a reason in the commit message.
 var largeTypes = map[string]int{
 	"brokerd.Broker":             64,
-	"brokerd/group/state.Groups": 96,
-	"brokerd/kafka.Server":       143,
+	"brokerd/group/state.Groups": 97,
+	"brokerd/kafka.Server":       144,
 	"brokerd/kafka.conn":         65,
 	"brokerd/partlog.Log":        165,
 	"brokerd/replica.Partition":  131,

@@ -16,6 +16,7 @@
 // from the log and gives each member a full session timeout.
 //
 // Offsets that are committed in a transaction stay pending until its marker is in the log (I29).
+// An offset that a mirror has copied from another cluster never replaces one that was committed here (I38).
 //
 // # States of a classic group
 //

@@ -41,7 +41,9 @@ type Groups struct {
 
 // New returns the state of an empty partition. random generates member ids.
 func New(limits Limits, budget Budget, random *rand.Rand) *Groups {
-	return &Groups{limits: limits, budget: budget, random: random, groups: map[string]*group{}, transactions: map[int64]*transaction{}}
+	return &Groups{
+		limits: limits, budget: budget, random: random, groups: map[string]*group{}, transactions: map[int64]*transaction{},
+	}
 }
 
 // Size returns the number of groups and of committed offsets.
@@ -49,7 +51,7 @@ func (s *Groups) Size() (groups, offsets int) { return len(s.groups), s.offsets 
 
 // Handle processes ListGroups, [Marker], [Progress], or one of these requests for a single group: JoinGroup, SyncGroup,
 // Heartbeat, LeaveGroup, OffsetCommit, [TxnCommit], OffsetFetch (version 8 or later), DescribeGroups, DeleteGroups,
-// OffsetDelete, [consumer.Heartbeat], ConsumerGroupDescribe.
+// OffsetDelete, [consumer.Heartbeat], ConsumerGroupDescribe, [Copy].
 func (s *Groups) Handle(now time.Time, c *machine.Call) machine.Effects {
 	s.now = now
 	if g := s.orderedBy(c.Request); g != nil {
@@ -94,6 +96,8 @@ func (s *Groups) dispatch(c *machine.Call) {
 		s.delete(c, req)
 	case *Progress:
 		s.progress(c, req)
+	case *Copy:
+		s.copyOffsets(c, req)
 	default:
 		s.refuse(c, kerr.InvalidRequest)
 	}

@@ -27,8 +27,13 @@ const (
 	groupValue int16 = 3
 )
 
-// tagExpiry, on an offset, holds Offset.ExpiresMs. The number is far above those that Kafka assigns.
-const tagExpiry = 20000
+// The private tags of an offset. The numbers are far above those that Kafka assigns.
+const (
+	// tagExpiry holds Offset.ExpiresMs.
+	tagExpiry = 20000
+	// tagCopied is Offset.copied.
+	tagCopied = 20001
+)
 
 // ErrMalformed is returned for a record that cannot be decoded.
 var ErrMalformed = errors.New("malformed record in __consumer_offsets")
@@ -50,6 +55,8 @@ type Offset struct {
 	CommittedMs, ExpiresMs int64
 	// position is the offset of the record in __consumer_offsets.
 	position int64
+	// copied is set if a mirror has stored the offset, and not a client.
+	copied bool
 }
 
 // entry is a decoded record. At most one of partition, isGroup and consumer is set.
@@ -79,6 +86,9 @@ func offsetRecord(group string, p Partition, o *Offset) machine.Record {
 	}
 	if o.ExpiresMs >= 0 {
 		value.UnknownTags.Set(tagExpiry, kbin.AppendInt64(nil, o.ExpiresMs))
+	}
+	if o.copied {
+		value.UnknownTags.Set(tagCopied, []byte{1})
 	}
 	r.Value = value.AppendTo(nil)
 	return r
@@ -159,6 +169,7 @@ func decodeOffset(r machine.Record) (entry, error) {
 		e.offset.ExpiresMs = max(-1, value.ExpireTimestamp)
 	}
 	value.UnknownTags.Each(func(tag uint32, b []byte) {
+		e.offset.copied = e.offset.copied || tag == tagCopied
 		if tag == tagExpiry && len(b) == 8 {
 			e.offset.ExpiresMs = max(-1, (&kbin.Reader{Src: b}).Int64())
 		}

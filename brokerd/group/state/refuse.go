@@ -42,6 +42,8 @@ func Refuse(request kmsg.Request, refusal *kerr.Error) kmsg.Response {
 		return &MarkerResult{Refusal: refusal}
 	case *Progress:
 		return &ProgressResult{ListGroupsResponse: kmsg.ListGroupsResponse{ErrorCode: code}}
+	case *Copy:
+		return &CopyResult{ListGroupsResponse: kmsg.ListGroupsResponse{ErrorCode: code}}
 	case *kmsg.OffsetFetchRequest:
 		refuseFetch(req, resp.(*kmsg.OffsetFetchResponse), code)
 	case *kmsg.OffsetDeleteRequest:

@@ -48,6 +48,12 @@ func (w *world) hear(client string, resp kmsg.Response) {
 		}
 	case nil:
 		w.say("%s: disconnected", client)
+	case *CopyResult:
+		var held []string
+		for _, h := range r.Held {
+			held = append(held, []string{"none", "copy", "commit", "deleted"}[h])
+		}
+		w.say("mirror:%s", either(r.ErrorCode, fmt.Sprintf(" held=%v metadata_dropped=%t", held, r.MetadataDropped)))
 	case *kmsg.OffsetFetchResponse:
 		w.hearOffsets(r.Groups[0])
 	case *kmsg.DescribeGroupsResponse:
@@ -148,6 +154,9 @@ func (w *world) recordText(r machine.Record) string {
 		return line
 	case e.offset == nil:
 		return fmt.Sprintf("%s %s/%d ended", e.group, e.partition.Topic, e.partition.Number)
+	case e.offset.copied:
+		return fmt.Sprintf("%s %s/%d copied at %d epoch=%d metadata=%q", e.group, e.partition.Topic, e.partition.Number,
+			e.offset.Offset, e.offset.LeaderEpoch, e.offset.Metadata)
 	default:
 		return fmt.Sprintf("%s %s/%d at %d", e.group, e.partition.Topic, e.partition.Number, e.offset.Offset)
 	}

@@ -110,6 +110,7 @@ func (w *world) run(d *datadriven.TestData) string {
 		"delete": w.cmdDelete, "delete-offsets": w.cmdDeleteOffsets,
 		"wait": w.cmdWait, "failover": w.cmdFailover, "log": w.cmdLog, "txn-commit": w.cmdTxnCommit, "marker": w.cmdMarker,
 		"topic": w.cmdTopic, "beat": w.cmdBeat, "members": w.cmdMembers, "resolve": w.cmdResolve, "give-up": w.cmdGiveUp,
+		"copy": w.cmdCopy,
 	}
 	command, ok := commands[d.Cmd]
 	if !ok {
@@ -215,6 +216,27 @@ func (w *world) cmdCommit(d *datadriven.TestData, words []string) {
 		}
 	}
 	w.ask(words[1], req)
+}
+
+// cmdCopy: copy GROUP foo/0=5 ... [high=100] [metadata=0] [seen=AGE] [topic=ID]. The source's leader epoch is 7.
+func (w *world) cmdCopy(d *datadriven.TestData, words []string) {
+	req := &Copy{Group: words[0]}
+	for _, a := range d.CmdArgs {
+		if topic, partition, ok := strings.Cut(a.Key, "/"); ok {
+			o := SourceOffset{Partition: Partition{topic, int32(w.number(partition))}, Offset: Offset{
+				Offset: int64(w.number(a.Vals[0])), LeaderEpoch: 7, TopicID: w.topicID(topic),
+				Metadata: strings.Repeat("x", w.number(option(d, "metadata", "0"))),
+			}, High: int64(w.number(option(d, "high", "100")))}
+			if d.HasArg("seen") {
+				o.SeenMs = w.now.Add(-w.duration(option(d, "seen", ""))).UnixMilli()
+			}
+			if d.HasArg("topic") {
+				o.TopicID = [16]byte{byte(w.number(option(d, "topic", "")))}
+			}
+			req.Offsets = append(req.Offsets, o)
+		}
+	}
+	w.ask("", req)
 }
 
 // cmdOffsets: offsets GROUP [foo/0 ...] [stable=true].
