@@ -44,16 +44,20 @@ func (m *Mirror) Reload(ctx context.Context) error {
 	if m.Warnings = append(m.Warnings, read.Warnings...); err != nil {
 		return err
 	}
-	record, exists := read.Value.Mirror(m.Name)
+	return m.use(read.Value, m.Name)
+}
+
+func (m *Mirror) use(img *fsm.Image, name string) (err error) {
+	record, exists := img.Mirror(name)
 	if !exists {
-		return exit.Failed("skiff mirror status", "mirror %q does not exist", m.Name)
+		return exit.Failed("skiff mirror status", "mirror %q does not exist", name)
 	}
 	if m.Source != nil && m.Source.ClusterID != record.SourceClusterID {
 		return exit.Refused("pass this mirror's file with --source-config",
 			"the source at %s is cluster %s, but mirror %s copies cluster %s",
-			strings.Join(m.Source.Bootstrap, ", "), m.Source.ClusterID, m.Name, record.SourceClusterID)
+			strings.Join(m.Source.Bootstrap, ", "), m.Source.ClusterID, name, record.SourceClusterID)
 	}
-	m.Mirror, m.Image = record, read.Value
+	m.Mirror, m.Image = record, img
 	m.Selector, err = record.Selector()
 	return err
 }

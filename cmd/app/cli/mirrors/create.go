@@ -1,11 +1,13 @@
 package mirrors
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -74,6 +76,8 @@ func (s *settings) addFlags(cmd *cobra.Command) *cobra.Command {
 	flags.Var(&s.groups,
 		"groups", "copy the offsets of the groups that match this regular expression, or none; can be repeated")
 	flags.Var(&s.rate, "rate", "limit what each broker copies in a second, such as 100MiB; 0 means no limit")
+	flags.BoolVar(&s.force, "force", false,
+		"copy even if the topics would fill the disks above 80 %, or lack the source's ACLs")
 	return session.DryRunFlag(cmd, &s.dryRun)
 }
 
@@ -105,24 +109,55 @@ func createCommand(t *tool) *cobra.Command {
 promoted. New topics, partitions, configs and group offsets follow by themselves.
 
 Each broker needs the file NAME.properties in its mirror.config.dir, with the same keys as
---source-config.`,
+--source-config. The command exits with 10 if a broker cannot reach the source with it.`,
 		Example: "  skiff mirror create old --topics '.*' --rate 100MiB --source-config old.properties",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if s.topics.text == "" {
 				return exit.Usage("pass --topics '.*' to copy all topics", "missing --topics")
 			}
-			return t.withCluster(cmd, true, func(_ context.Context, _ *inspect.Cluster, src *migrate.Source) error {
-				m := fsm.Mirror{
+			t.defaultTimeout(cmd, time.Minute)
+			return t.withCluster(cmd, true, func(ctx context.Context, c *inspect.Cluster, src *migrate.Source) error {
+				return t.create(ctx, cmd, &s, &migrate.Mirror{Cluster: c, Source: src, Mirror: fsm.Mirror{
 					Name: args[0], SourceClusterID: src.ClusterID, Topics: s.topics.text, ExcludeTopics: s.excluded.text,
 					Groups: s.groups.text, BytesPerSecond: int64(s.rate),
-				}
-				return t.change(cmd, "CreateMirror", s.dryRun,
-					func(ctx context.Context, c *client.Client, rc *controllerv1.RequestContext) (response, error) {
-						return c.CreateMirror(ctx,
-							&controllerv1.CreateMirrorRequest{Context: rc, Mirror: m.Record(), ValidateOnly: s.dryRun})
-					})
+				}})
 			})
 		},
+	})
+}
+
+func (t *tool) create(ctx context.Context, cmd *cobra.Command, s *settings, m *migrate.Mirror) error {
+	defer func() { session.PrintWarnings(t.Stderr, m.Warnings) }()
+	if err := m.CheckNewTopics(ctx, s.force); err != nil {
+		return err
+	}
+	err := t.change(cmd, "CreateMirror", s.dryRun,
+		func(ctx context.Context, c *client.Client, rc *controllerv1.RequestContext) (response, error) {
+			return c.CreateMirror(ctx,
+				&controllerv1.CreateMirrorRequest{Context: rc, Mirror: m.Record(), ValidateOnly: s.dryRun})
+		})
+	if err != nil || s.dryRun {
+		return err
+	}
+	problems, err := m.FirstProblems(cmd.Context())
+	if len(problems) > 0 && problems[0].Topic == "" && !problems[0].Note {
+		return unhealthy(problems[0].Fix, "the mirror was created, but cannot copy yet: "+problems[0].Text)
+	}
+	return err
+}
+
+// checkPatterns makes the checks of create for the topics that new patterns add.
+func (t *tool) checkPatterns(cmd *cobra.Command, req *controllerv1.AlterMirrorRequest, force bool) error {
+	if req.Topics == nil && req.ExcludeTopics == nil {
+		return nil
+	} else if t.sourceConfig == "" {
+		session.PrintWarnings(cmd.ErrOrStderr(),
+			[]string{"without --source-config, the size and the ACLs of new topics are not checked"})
+		return nil
+	}
+	return t.withMirror(cmd, req.GetName(), true, func(ctx context.Context, m *migrate.Mirror) error {
+		m.Topics, m.ExcludeTopics = *cmp.Or(req.Topics, &m.Topics), *cmp.Or(req.ExcludeTopics, &m.ExcludeTopics)
+		return m.CheckNewTopics(ctx, force)
 	})
 }
 
@@ -144,6 +179,9 @@ keeps following until it is promoted or deleted.`,
 			}
 			if !s.topics.given && !s.excluded.given && !s.groups.given && req.BytesPerSecond == nil && req.Paused == nil {
 				return exit.Usage("pass --topics, --exclude-topics, --groups, --rate or --paused", "there is nothing to change")
+			}
+			if err := t.checkPatterns(cmd, req, s.force); err != nil {
+				return err
 			}
 			return t.change(cmd, "AlterMirror", s.dryRun,
 				func(ctx context.Context, c *client.Client, rc *controllerv1.RequestContext) (response, error) {

@@ -28,6 +28,7 @@ func Command() *cobra.Command {
 	cmd.PersistentFlags().StringVar(&t.sourceConfig, "source-config", os.Getenv("SKIFF_SOURCE_CONFIG"),
 		"`FILE` with Kafka's client keys for the source: bootstrap.servers, TLS and SASL (env SKIFF_SOURCE_CONFIG)")
 	cmd.AddCommand(createCommand(t), alterCommand(t), deleteCommand(t))
+	cmd.AddCommand(statusCommand(t), verifyCommand(t), promoteCommand(t))
 	return cmd
 }
 
