@@ -137,7 +137,20 @@ func (m *Mirror) checkDurability(ctx context.Context, names []string) int {
 func (m *Mirror) checkSpace(
 	ctx context.Context, names []string, replicas int, reports map[int32]*quorumv1.HealthReport,
 ) *exit.Error {
-	dirs, err := m.Source.Admin.DescribeAllLogDirs(ctx, nil)
+	size, known := m.Source.size(ctx, names)
+	if !known || len(reports) == 0 {
+		m.warn("the disk space is not checked: that needs Describe on the source's cluster, and reports of the brokers here")
+	}
+	maps.DeleteFunc(reports, func(id int32, _ *quorumv1.HealthReport) bool {
+		b, registered := m.Image.Broker(id)
+		return !registered || !b.Active()
+	})
+	return checkFits(size*int64(replicas), reports)
+}
+
+// size adds up the largest replica of each partition of the topics, whose names must be sorted.
+func (s *Source) size(ctx context.Context, names []string) (bytes int64, known bool) {
+	dirs, err := s.Admin.DescribeAllLogDirs(ctx, nil)
 	sizes := map[inspect.PartitionID]int64{}
 	dirs.Each(func(d kadm.DescribedLogDir) {
 		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
@@ -147,18 +160,10 @@ func (m *Mirror) checkSpace(
 			}
 		})
 	})
-	if err != nil || len(sizes) == 0 || len(reports) == 0 {
-		m.warn("the disk space is not checked: that needs Describe on the source's cluster, and reports of the brokers here")
-	}
-	var needed int64
 	for _, size := range sizes {
-		needed += size * int64(replicas)
+		bytes += size
 	}
-	maps.DeleteFunc(reports, func(id int32, _ *quorumv1.HealthReport) bool {
-		b, registered := m.Image.Broker(id)
-		return !registered || !b.Active()
-	})
-	return checkFits(needed, reports)
+	return bytes, err == nil && len(sizes) > 0
 }
 
 // checkFits accepts a copy that needs less than 1 % of the disks, such as a trial on a full laptop.

@@ -72,20 +72,25 @@ func (s *Source) Close() {
 }
 
 // ACLs returns all ACLs of the source, without ids. A source without an authorizer has none.
-func (s *Source) ACLs(ctx context.Context) (list []fsm.ACL, _ error) {
+func (s *Source) ACLs(ctx context.Context) ([]fsm.ACL, error) {
+	list, err := s.listACLs(ctx)
+	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+		return nil, fmt.Errorf("read the ACLs of the source: %w", err)
+	}
+	return list, nil
+}
+
+func (s *Source) listACLs(ctx context.Context) (list []fsm.ACL, _ error) {
 	const anything = 1 // the value of ANY in each of Kafka's enums
 	resp, err := viabroker.Client{Kafka: s.Kafka}.ListAcls(ctx, &controllerv1.ListAclsRequest{
 		Filter: &controllerv1.AclFilter{
 			ResourceType: anything, PatternType: anything, Operation: anything, Permission: anything,
 		},
 	})
-	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
-		return nil, fmt.Errorf("read the ACLs of the source: %w", err)
-	}
 	for _, e := range resp.GetEntries() {
 		list = append(list, aclOf(e))
 	}
-	return list, nil
+	return list, err
 }
 
 func aclOf(e *metadatav1.AccessControlEntry) fsm.ACL {

@@ -28,7 +28,7 @@ func main() {
 func suites() []*Suite {
 	return []*Suite{
 		&guard, &realRaft, &store, &node, &joining, &crashing, &rollback, &durable, &journal, &sendfile, &torture,
-		&mirrorGroups,
+		&mirrorGroups, &mirrorSync,
 		&replicaRules, &activeRules, &heartbeatRules, &controllerRules,
 		&transactions, &simulatedQuick, &simulated, &simulatedCoordinators,
 	}

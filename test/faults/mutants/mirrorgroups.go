@@ -18,3 +18,12 @@ var mirrorGroups = Suite{
 }
 
 const copyFile = "brokerd/group/state/copy.go"
+
+// mirrorSync tests `skiff mirror sync`.
+var mirrorSync = Suite{
+	Name: "mirror-sync", Package: "./cmd/app/cli",
+	Edits: []Edit{unless("cmd/app/migrate/access.go", "if %s {", "IsFence(acl)", "fence")},
+	Mutants: []Mutant{
+		{Name: "a fence is copied", Switches: []string{"fence"}, Test: "TestMirrorSyncLeavesOutFences"},
+	},
+}

@@ -1,6 +1,7 @@
 package manifests
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,8 @@ import (
 type Apply struct {
 	remote.Options
 	DryRun, Yes bool
+	// Origin names where the manifest is from. The default is "the file".
+	Origin string
 	// Stdout receives the plan, and Stderr everything else.
 	Stdout, Stderr io.Writer
 }
@@ -105,7 +108,7 @@ func (a Apply) Run(ctx context.Context, s *session.Session, m *manifest.Manifest
 	}
 	switch differences := len(p.Steps) + len(p.Skipped); {
 	case differences == 0:
-		fmt.Fprintln(progress, "the cluster matches the file; there is nothing to do")
+		fmt.Fprintf(progress, "the cluster matches %s; there is nothing to do\n", cmp.Or(a.Origin, "the file"))
 		return nil
 	case a.Check:
 		return unfinished("correct the file, or run the same command without --check",

@@ -57,7 +57,7 @@ func ask(ctx context.Context, risks []string) error {
 	count := human.Count(len(risks), "change")
 	tty, err := os.OpenFile("/dev/tty", os.O_RDWR, 0)
 	if err != nil {
-		return exit.Failed("read the plan, then run `skiff apply` with --yes",
+		return exit.Failed("read the plan, then repeat the command with --yes",
 			"there is no terminal to confirm %s, such as: %s; nothing was changed", count, risks[0])
 	}
 	defer tty.Close()

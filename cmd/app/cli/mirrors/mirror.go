@@ -29,6 +29,7 @@ func Command() *cobra.Command {
 		"`FILE` with Kafka's client keys for the source: bootstrap.servers, TLS and SASL (env SKIFF_SOURCE_CONFIG)")
 	cmd.AddCommand(createCommand(t), alterCommand(t), deleteCommand(t))
 	cmd.AddCommand(statusCommand(t), verifyCommand(t), promoteCommand(t))
+	cmd.AddCommand(checkCommand(t), syncCommand(t))
 	return cmd
 }
 

@@ -23,7 +23,7 @@ const ProfileVariable = "SKIFF_PROFILE"
 
 // readingVerbs are the commands that do not print their profile. A new command prints it until it is listed here.
 var readingVerbs = []string{
-	"awaiting", "bundle", "console", "consume", "denied", "describe", "diff", "doctor",
+	"awaiting", "bundle", "check", "console", "consume", "denied", "describe", "diff", "doctor",
 	"explain", "export", "get", "hanging", "history", "list", "plan", "review", "status", "verify", "wait",
 }
 

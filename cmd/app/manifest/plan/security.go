@@ -32,9 +32,10 @@ func (b *builder) acls() {
 		}
 	}
 	for a := range b.have.ACLs {
+		spared := b.Spare[a] || b.SpareOwn && b.Caller != nil && slices.Contains(b.Caller.Principals, a.Principal)
 		switch {
 		case b.want.ACLs[a]:
-		case b.prunes(a):
+		case !spared && b.prunes(a):
 			changed = append(changed, a)
 		default:
 			kept = append(kept, a)

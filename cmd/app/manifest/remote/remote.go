@@ -96,6 +96,9 @@ type Options struct {
 	Prune, SetPasswords bool
 	// Check only compares, and finds the authors of the differences. It needs no right to change anything.
 	Check bool
+	// Spare and SpareOwn are those of [plan.Options].
+	Spare    map[fsm.ACL]bool
+	SpareOwn bool
 }
 
 // Plan reads the cluster and returns the steps, after a dry run of each. If the cluster would refuse a step, Plan
@@ -110,7 +113,7 @@ func (r *Remote) Plan(ctx context.Context, m *manifest.Manifest, o Options) (*pl
 	}
 	options := plan.Options{
 		Prune: o.Prune, SetPasswords: o.SetPasswords, Lenient: o.Check || m.OnlyUndo,
-		Refused: map[plan.StepID]plan.Refusal{}, Defaults: r.defaults(ctx),
+		Refused: map[plan.StepID]plan.Refusal{}, Defaults: r.defaults(ctx), Spare: o.Spare, SpareOwn: o.SpareOwn,
 	}
 	var p *plan.Plan
 	var err error
