@@ -35,6 +35,7 @@ var errorCodes = []errorCode{
 	{replica.ErrOffsetNotAvailable, kerr.OffsetNotAvailable},
 	{replica.ErrNotDeletable, kerr.PolicyViolation},
 	{replica.ErrMirrored, kerr.PolicyViolation},
+	{replica.ErrNotMirrored, kerr.PolicyViolation},
 	{replica.ErrUnconfirmed, kerr.PolicyViolation},
 	{replica.ErrLeaderEpochNotAbove, kerr.NotLeaderForPartition}, // this broker rejected the leader role
 	{replica.ErrStorage, kerr.KafkaStorageError},

@@ -71,6 +71,7 @@ var sentinelValues = map[string][]error{
 		replica.ErrRequestTimedOut, replica.ErrOffsetOutOfRange,
 		replica.ErrOffsetNotAvailable, replica.ErrNotDeletable, replica.ErrUnconfirmed, replica.ErrLeaderEpochNotAbove,
 		replica.ErrStorage, replica.ErrNoSpace, replica.ErrUnreadable, replica.ErrClosed,
+		replica.ErrMirrored, replica.ErrNotMirrored,
 	},
 	"partlog": {
 		partlog.ErrCorruptBatch, partlog.ErrBatchTooLarge, partlog.ErrOutOfOrderSequence, partlog.ErrInvalidProducerEpoch,

@@ -33,7 +33,9 @@ func (p *partition) locate(topic source.Topic) error {
 //
 // After it has found other records, it only passes again if it sees equal ones. The source may have been a deposed
 // leader. But if it only deletes or compacts the records that differ, the partition must stay stopped.
-func (p *partition) check(ctx context.Context, theirs committed.Side, end int64, plainBytesMax int, now time.Time) error {
+func (p *partition) check(
+	ctx context.Context, theirs committed.Side, end int64, plainBytesMax int, now time.Time,
+) error {
 	state, err := p.local.State()
 	if err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)

@@ -3,7 +3,6 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,8 +27,6 @@ const (
 	// checksMax and checkTime bound the checks between two fetches, which must not be checkedFor apart.
 	checksMax, checkTime = 200, time.Second
 )
-
-var errPaused = errors.New("the partition was not fetched for 5 s, and is checked again")
 
 // fetcher copies the partitions that one broker of the source leads. It has one connection, and ends with it.
 type fetcher struct {
@@ -177,7 +174,8 @@ func (f *fetcher) checkSome(ctx context.Context) error {
 		}
 		failed := cmp.Or(starts[i].Err, ends[i].Err)
 		if failed == nil {
-			failed = p.check(ctx, committed.Side{Start: starts[i].Offset, Read: read}, ends[i].Offset, f.plainBytesMax, time.Now())
+			failed = p.check(ctx, committed.Side{Start: starts[i].Offset, Read: read},
+				ends[i].Offset, f.plainBytesMax, time.Now())
 		}
 		if f.conn.Closed() {
 			return cmp.Or(failed, ctx.Err())
@@ -196,7 +194,7 @@ func (f *fetcher) checkSome(ctx context.Context) error {
 // if the leadership went away and came back.
 func (f *fetcher) admit(p *partition) {
 	if old := f.checked[nameOf(p.from)]; old != nil {
-		f.drop(old, errPaused)
+		f.drop(old, errOutdated)
 	}
 	f.checked[nameOf(p.from)], f.due[p] = p, true
 }
@@ -217,9 +215,6 @@ func (f *fetcher) plan(now time.Time) (wait time.Duration) {
 			p.fetchedAt = *polled
 		}
 		may, err := p.mayFetch(share, now)
-		if p.removed.Load() || may && now.Sub(p.fetchedAt) > checkedFor {
-			err = cmp.Or(err, errPaused)
-		}
 		switch {
 		case err != nil:
 			f.drop(p, err)

@@ -170,7 +170,11 @@ func (p *partition) mayFetch(window int, now time.Time) (bool, error) {
 			s.setProblem(blocked, now)
 		}
 	})
-	return p.known.Blocked == nil && window >= 0, nil
+	may := p.known.Blocked == nil && window >= 0
+	if p.removed.Load() || may && now.Sub(p.fetchedAt) > checkedFor {
+		return false, errOutdated
+	}
+	return may, nil
 }
 
 // fetching notes that the partition is in a session. The source lists it in a response only if it has news.
@@ -199,7 +203,7 @@ func (p *partition) take(f committed.Fetched, sent time.Time) error {
 		p.known.End = max(end, prepared.End)
 		p.unreplicated = append(p.unreplicated, appended{p.known.End, len(prepared.Batches)})
 	}
-	p.position, p.sourceStart = prepared.Next, f.Start
+	p.position, p.sourceStart, p.fetchedAt = prepared.Next, f.Start, sent
 	p.batchBytes, p.failures = max(p.batchBytes, prepared.LargestBytes), 0
 	p.update(func(s *progress) {
 		s.settle()

@@ -38,6 +38,7 @@ var (
 	errDiverged  = errors.New("the source has lost or changed records that were copied")
 	errRecreated = errors.New("the source's topic was deleted and created again")
 	errDeleted   = errors.New("the source no longer has it")
+	errOutdated  = errors.New("the last check of the partition is out of date")
 	// errLocal marks an error of this cluster.
 	errLocal = errors.New("in this cluster")
 )

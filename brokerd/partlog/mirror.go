@@ -33,8 +33,8 @@ func fillGaps(batches []byte, log offsetSpan, end int64, leaderEpoch int32) (fil
 	var copied, at int // filled has batches[:copied], and batches[:at] are valid
 	cover := func(upTo, next int64) error {
 		if upTo < log.end || next-log.start > mirroredSpanMax {
-			return fmt.Errorf("%w: the batch has the offsets %d to %d, but the log has %d to %d, and spans at most 2^42",
-				ErrNonContiguous, upTo, next-1, log.start, log.end-1)
+			return fmt.Errorf("%w: the batch starts at offset %d, want the log end offset %d or up to 2^42 more",
+				ErrNonContiguous, upTo, log.end)
 		}
 		for log.end < upTo {
 			h := recordbatch.Placeholder(log.end, int32(min(upTo-log.end, math.MaxInt32)-1), leaderEpoch)

@@ -22,11 +22,12 @@ import (
 //
 //	free space         the broker
 //	below 2 reserves   applies retention every reclaimInterval, and makes mirrors wait
+//	below 1 1/2        stops copying mirrored partitions
 //	below 1 reserve    refuses producers, and makes its leaders refuse them
 //	below 1/2          stops copying records, except those of coordinators
 //	below 1/4          also refuses the records of coordinators, and stops compacting
 //
-// The second step comes before the third, so that a follower can still copy what its leader has already accepted.
+// Writers stop before the copying does, so that a follower can still copy what its leader has already accepted.
 const (
 	// reserveShare and reserveBytesMax define the reserve: 1/8 of the disk, at most 256 MiB.
 	reserveShare    = 8
@@ -192,12 +193,23 @@ func (d *directory) segmentBytes(configured int32) int64 {
 	return min(int64(configured), d.space.total.Load()/segmentShare)
 }
 
-// spaceCondition returns what this follower reports about its free space.
+// spaceCondition returns what this follower reports about its free space. mu must not be held.
 func (p *Partition) spaceCondition() condition {
-	if p.dir == nil || !p.dir.space.full.Load() {
+	if !p.dir.short() {
 		return conditionHealthy
 	}
 	s := &p.dir.space
+	p.mu.Lock()
+	mirrored := p.settings.Mirrored
+	p.mu.Unlock()
+	switch {
+	case mirrored && (s.full.Load() || s.free.Load() < s.reserve()*3/2):
+		return conditionPaused // also outside the ISR, where the mirror does not wait for it
+	case mirrored:
+		return conditionShort
+	case !s.full.Load():
+		return conditionHealthy
+	}
 	urgent := fsm.IsInternalTopic(p.topic) // a full disk must not stop the coordinators
 	if s.exhausted() || !urgent && (s.rejected.Load() || s.free.Load() < s.reserve()/2) {
 		return conditionPaused

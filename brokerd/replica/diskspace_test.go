@@ -74,6 +74,28 @@ func TestTheReserveIsGivenUpInSteps(t *testing.T) {
 	})
 }
 
+func TestAMirrorStopsBeforeProducersDo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, setFree := onSmallDisk(t)
+		id := s.replicated(1)
+		settings := *s.open(id).settings
+		settings.Mirrored = true
+		s.open(id).configure(&settings)
+		for _, step := range []struct {
+			free    int64
+			reports condition
+		}{{15_900, conditionShort}, {11_900, conditionPaused}, {16_100, conditionHealthy}} {
+			setFree(step.free)
+			mirror, _ := s.Mirror(id)
+			state, err := mirror.State()
+			if got := s.open(id).spaceCondition(); err != nil || got != step.reports ||
+				errors.Is(state.Blocked, ErrNoSpace) != (got != conditionHealthy) {
+				t.Errorf("with %d free bytes a follower reports %d, and a leader %v, %v", step.free, got, state.Blocked, err)
+			}
+		}
+	})
+}
+
 func TestADamagedLogOpensOnceItsValidBatchesFit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, setFree := onSmallDisk(t)

@@ -37,9 +37,6 @@ func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
 	if f.Offset > p.countedEnd() {
 		return FetchPartition{}, errNotFlushed
 	}
-	if p.settings.Mirrored && p.follower != nil && p.follower.inISR && p.dir.short() {
-		f.condition = max(f.condition, conditionShort)
-	}
 	return f, nil
 }
 

@@ -30,7 +30,7 @@ func suites() []*Suite {
 		&guard, &realRaft, &store, &node, &joining, &crashing, &rollback, &durable, &journal, &sendfile, &torture,
 		&mirrorGroups, &mirrorSync,
 		&replicaRules, &activeRules, &heartbeatRules, &controllerRules,
-		&transactions, &simulatedQuick, &simulated, &simulatedCoordinators,
+		&transactions, &simulatedQuick, &simulated, &simulatedCoordinators, &mirrorRules, &mirrorClusters,
 	}
 }
 
