@@ -39,7 +39,7 @@ type twoSites struct {
 func newSite(t *testing.T, brokers int, changes ...func(*brokerd.Config)) *brokerdtest.Cluster {
 	return brokerdtest.New(t, 1, brokers, func(cfg *brokerd.Config) {
 		cfg.Listeners = append(cfg.Listeners, brokerd.Listener{Name: "OUTSIDE", Address: fmt.Sprintf("b%d:9192", cfg.NodeID)})
-		cfg.TransactionsTopic.Partitions = 1
+		cfg.TransactionsTopic.Partitions, cfg.OffsetsTopic.Partitions = 1, 1
 		for _, change := range changes {
 			change(cfg)
 		}
@@ -61,6 +61,7 @@ func (s *twoSites) start(from *brokerdtest.Cluster, brokers int) {
 			return source.Settings{Bootstrap: []string{"b1:9192"}}, nil
 		}
 		cfg.Limits.RequestBytesMax, cfg.AutoCreated.ReplicationFactor = 4<<20, int32(brokers)
+		cfg.OffsetsTopic.Partitions = 2
 		local := cfg.Dial
 		cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			if strings.HasSuffix(address, ":9192") {

@@ -91,9 +91,8 @@ func (s *Source) Check(ctx context.Context, selector fsm.MirrorSelector) Check {
 }
 
 func (s *Source) server(ctx context.Context) string {
-	req := &kmsg.ApiVersionsRequest{Version: 4, ClientSoftwareName: "skiff", ClientSoftwareVersion: "1"}
-	if answer, err := s.Request(ctx, anyBroker, req); err == nil {
-		resp := answer.(*kmsg.ApiVersionsResponse)
+	req := &kmsg.ApiVersionsRequest{ClientSoftwareName: "skiff", ClientSoftwareVersion: "1"}
+	if resp, err := req.RequestWith(ctx, s.Kafka); err == nil { // package source cannot read its tagged fields
 		has := func(name string) bool {
 			return slices.ContainsFunc(resp.SupportedFeatures, func(f kmsg.ApiVersionsResponseSupportedFeature) bool {
 				return f.Name == name
