@@ -49,11 +49,7 @@ func (w *world) hear(client string, resp kmsg.Response) {
 	case nil:
 		w.say("%s: disconnected", client)
 	case *CopyResult:
-		var held []string
-		for _, h := range r.Held {
-			held = append(held, []string{"none", "copy", "commit", "deleted"}[h])
-		}
-		w.say("mirror:%s", either(r.ErrorCode, fmt.Sprintf(" held=%v metadata_dropped=%t", held, r.MetadataDropped)))
+		w.hearCopied(r)
 	case *kmsg.OffsetFetchResponse:
 		w.hearOffsets(r.Groups[0])
 	case *kmsg.DescribeGroupsResponse:
@@ -74,6 +70,14 @@ func (w *world) hear(client string, resp kmsg.Response) {
 	default:
 		w.t.Fatalf("%T is not told", r)
 	}
+}
+
+func (w *world) hearCopied(r *CopyResult) {
+	var held []string
+	for _, h := range r.Held {
+		held = append(held, []string{"none", "copy", "commit", "deleted"}[h])
+	}
+	w.say("mirror:%s", either(r.ErrorCode, fmt.Sprintf(" held=%v metadata_dropped=%t", held, r.MetadataDropped)))
 }
 
 func (w *world) hearOffsets(g kmsg.OffsetFetchResponseGroup) {

@@ -199,6 +199,6 @@ func TestMirrorCheckNamesWhatBlocks(t *testing.T) {
 		s.mirror("check --exclude-topics secret", exit.CodeOK, "1 ACL")
 		writeText(t, s.file, "bootstrap.servers=b1:9192\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=GSSAPI\n"+
 			"sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required;")
-		s.mirror("check", exit.CodeUnhealthy, "blocks", "sasl.")
+		s.mirror("check", exit.CodeUnhealthy, "blocks", "GSSAPI")
 	})
 }

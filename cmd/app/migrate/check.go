@@ -62,8 +62,8 @@ func (c *Check) add(kind, format string, args ...any) {
 // Check reads the source. What it cannot read is a finding. Only each request has a time limit, because it reads a
 // batch of every partition.
 func (s *Source) Check(ctx context.Context, selector fsm.MirrorSelector) Check {
+	topics, err := s.Topics(ctx, nil) // it also lists the brokers
 	c := Check{Server: s.server(ctx), Brokers: len(s.Brokers()), Findings: []Finding{}}
-	topics, err := s.Topics(ctx, nil)
 	if err != nil {
 		c.add(Blocks, "cannot list the topics: %v", err)
 	}
