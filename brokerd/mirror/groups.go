@@ -171,7 +171,7 @@ func (c *groupCopier) store(ctx context.Context) {
 	for i, req := range step {
 		if !c.seen.admit(req, c.cfg.Groups.BytesMax, time.Now()) {
 			c.report("",
-				"the offsets need more than %d bytes on this broker; select fewer groups with `skiff mirror alter %s --groups`",
+				"the offsets need more than %d bytes on this broker; select fewer groups with `skiff mirror alter %s --groups RE`",
 				c.cfg.Groups.BytesMax, c.name)
 		}
 		storing.Go(func() error { results[i] = c.cfg.Groups.Copy(ctx, req); return nil })

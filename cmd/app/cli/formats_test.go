@@ -64,6 +64,10 @@ var clusterLines = []string{
 	"feature downgrade eligible.leader.replicas.version=0 --dry-run",
 	"balance status", "balance apply", "reassign plan", "reassign apply -", "reassign list", "reassign cancel --all",
 	"elect --preferred", "elect --awaiting --now",
+	"mirror check", "mirror sync --acls --quotas --dry-run",
+	"mirror create $F --topics $F-source --groups none", "mirror alter $F --rate 1MiB", "[await the copies]",
+	"mirror status", "mirror verify $F", "mirror promote $F .* --dry-run", "mirror promote $F .*",
+	"mirror promote $F .* --source-lost", "mirror delete $F",
 	"doctor", "explain orders", "history", "debug bundle $F.tar.gz",
 	"snapshot save $F.snapshot", "snapshot inspect $F.snapshot --topics --brokers", "snapshot top $F.snapshot",
 	"snapshot verify $F.snapshot", "snapshot diff $F.snapshot $F.snapshot",
@@ -133,13 +137,18 @@ func TestLocalCommandsPrintOneValue(t *testing.T) {
 func TestClusterCommandsPrintOneValue(t *testing.T) {
 	t.Chdir(t.TempDir())
 	synctest.Test(t, func(t *testing.T) {
+		old := newSource(t, access.Settings{})
+		old.on(old.from, "topic create json-source yaml-source")
+		t.Setenv("SKIFF_SOURCE_CONFIG", old.file)
 		c := brokerdtest.NewWith(t, 1, 1, func(cfg *brokerd.Config) {
+			old.connect(cfg)
 			cfg.TransactionsTopic.Partitions, cfg.TransactionsTopic.Replicas = 1, 1
 			cfg.OffsetsTopic.Partitions, cfg.OffsetsTopic.Replicas = 1, 1
 			cfg.Access = access.Settings{Enabled: true, AllowIfNoACL: true}
 		}, func(cfg *quorum.Config) { cfg.Defaults.Tokens.SecretKey = "secret" })
 		c.CreateTopic("orders", 1, 1, nil)
 		k, q, broker := toolOf(c.Quorum), c.Quorum, c.Broker(1)
+		k.dial = old.dial(k.dial)
 		values := []string{"$BROKER", broker.Dir}
 		steps := map[string]func(){
 			"[commit offsets]": func() {
@@ -147,8 +156,9 @@ func TestClusterCommandsPrintOneValue(t *testing.T) {
 				groups.commit("json", "orders", 0, 0)
 				groups.commit("yaml", "orders", 0, 0)
 			},
-			"[write a file]": func() { writeText(t, "quota.yaml", "quotas: [{user: a, limits: {request_percentage: 5}}]") },
-			"[await strays]": func() { time.Sleep(10 * time.Second) },
+			"[write a file]":     func() { writeText(t, "quota.yaml", "quotas: [{user: a, limits: {request_percentage: 5}}]") },
+			"[await the copies]": func() { time.Sleep(10 * time.Second) },
+			"[await strays]":     func() { time.Sleep(10 * time.Second) },
 			"[find a token]": func() {
 				id := regexp.MustCompile(`"id": "(.*)"`).FindStringSubmatch(k.output(t, "token list -o json"))
 				values = append(values, "$TOKEN", id[1])

@@ -1,9 +1,6 @@
 package cli
 
 import (
-	"context"
-	"net"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -12,83 +9,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/brokerd/mirror/source"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// syncSites is a cluster and its source. Each has its own network, and the port 9192 leads to the source.
-type syncSites struct {
-	t        *testing.T
-	from, to *brokerdtest.Cluster
-	tool     *tool
-	file     string
-}
-
-// newSyncSites starts the source with these settings.
-func newSyncSites(t *testing.T, settings access.Settings) *syncSites {
-	s := &syncSites{t: t, file: writeText(t, filepath.Join(t.TempDir(), "old"), "bootstrap.servers=b1:9192")}
-	s.from = brokerdtest.New(t, 1, 1, func(cfg *brokerd.Config) {
-		cfg.Listeners = append(cfg.Listeners, brokerd.Listener{Name: "OUTSIDE", Address: "b1:9192"})
-		cfg.TransactionsTopic.Partitions, cfg.OffsetsTopic.Partitions, cfg.Access = 1, 1, settings
-	})
-	type dialFunc = func(context.Context, string) (net.Conn, error)
-	both := func(local dialFunc) dialFunc {
-		return func(ctx context.Context, address string) (net.Conn, error) {
-			if strings.HasSuffix(address, ":9192") {
-				return s.from.Quorum.Net.Host("outside").Dial(ctx, address)
-			}
-			return local(ctx, address)
-		}
-	}
-	s.to = brokerdtest.New(t, 1, 1, func(cfg *brokerd.Config) {
-		cfg.Mirror.Source = func(string) (source.Settings, error) {
-			return source.Settings{Bootstrap: []string{"b1:9192"}}, nil
-		}
-		cfg.OffsetsTopic.Partitions, cfg.Dial = 1, both(cfg.Dial)
-	})
-	s.tool = toolOf(s.to.Quorum)
-	s.tool.dial = both(s.tool.dial)
-	return s
-}
-
-// mirror runs `skiff mirror`, and looks for texts in its output, whatever its line breaks.
-func (s *syncSites) mirror(line string, code int, texts ...string) {
-	s.t.Helper()
-	out := strings.Join(strings.Fields(expectExit(s.t, s.tool.command("mirror "+line), "--source-config "+s.file, code,
-		"")), " ")
-	for _, text := range texts {
-		if !strings.Contains(out, text) {
-			s.t.Errorf("mirror %s lacks %q:\n%s", line, text, out)
-		}
-	}
-}
-
-func (s *syncSites) on(c *brokerdtest.Cluster, lines ...string) {
-	s.t.Helper()
-	(&managed{t: s.t, admin: toolOf(c.Quorum)}).byHand(lines...)
-	c.AwaitSame()
-}
-
-func (s *syncSites) must(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
-}
-
-func (s *syncSites) commit(c *brokerdtest.Cluster, offset int64) {
+func (s *sites) commit(c *brokerdtest.Cluster, offset int64) {
 	s.t.Helper()
 	offsets := kadm.Offsets{}
 	offsets.AddOffset("t", 0, offset, 7)
 	s.must(kadm.NewClient(c.Client()).CommitAllOffsets(s.t.Context(), "g", offsets))
 }
 
-func (s *syncSites) wantOffset(want int64) {
+func (s *sites) wantOffset(want int64) {
 	s.t.Helper()
 	offsets, err := kadm.NewClient(s.to.Client()).FetchOffsets(s.t.Context(), "g")
 	if got := offsets["t"][0]; err != nil || got.At != want || got.LeaderEpoch != -1 {
@@ -99,7 +34,7 @@ func (s *syncSites) wantOffset(want int64) {
 func TestMirrorSyncCommitsOnlyFinalOffsets(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSyncSites(t, access.Settings{})
+		s := newSites(t, access.Settings{}, 1)
 		s.from.CreateTopic("t", 1, 1, nil)
 		fillTopic(t, s.from, "t", 10)
 		s.mirror("create old --topics t --groups none", exit.CodeOK)
@@ -113,12 +48,12 @@ func TestMirrorSyncCommitsOnlyFinalOffsets(t *testing.T) {
 		s.mirror("sync old --group g --timeout 2s",
 			exit.CodeFailed, `group g is not empty on the source, but in the state "Stable"`)
 		time.AfterFunc(2*time.Second, member.Close)
-		s.mirror("sync old --group g", exit.CodeOK, "g t-0 - 10", "committed 1 offset")
+		s.mirror("sync old --group g", exit.CodeOK, "g t 0 - 10", "committed 1 offset")
 		s.wantOffset(10)
 
 		s.commit(s.from, 4)
 		s.mirror("sync old --group g", exit.CodeFailed, "is at offset 10 of t-0 here, and only at 4", "--force")
-		s.mirror("sync old --group g --force --dry-run", exit.CodeOK, "g t-0 10 4")
+		s.mirror("sync old --group g --force --dry-run", exit.CodeOK, "g t 0 10 4")
 		s.wantOffset(10)
 		s.mirror("sync old --group g --force", exit.CodeOK)
 		s.wantOffset(4)
@@ -129,7 +64,7 @@ func TestMirrorSyncCommitsOnlyFinalOffsets(t *testing.T) {
 		s.commit(s.from, 12)
 		s.mirror("sync old --group g --timeout 2s", exit.CodeFailed, "t-0 is copied up to offset 10, and group g is at 12")
 		s.mirror("alter old --paused=false", exit.CodeOK)
-		s.mirror("sync old --group g", exit.CodeOK, "g t-0 4 12")
+		s.mirror("sync old --group g", exit.CodeOK, "g t 0 4 12")
 
 		// After the promotion the group passes an aborted transaction there. Its offsets hold other records here.
 		topic, _ := s.to.Image().TopicByName("t")
@@ -145,7 +80,7 @@ func TestMirrorSyncCommitsOnlyFinalOffsets(t *testing.T) {
 		s.must(aborted.EndTransaction(t.Context(), kgo.TryAbort))
 		time.Sleep(time.Second)
 		s.commit(s.from, 14)
-		s.mirror("sync old --group g", exit.CodeOK, "g t-0 12 12")
+		s.mirror("sync old --group g", exit.CodeOK, "g t 0 12 12")
 		fillTopic(t, s.from, "t", 1)
 		s.mirror("sync old --group g", exit.CodeFailed, "t-0 has new records on the source up to offset 14")
 	})
@@ -154,7 +89,7 @@ func TestMirrorSyncCommitsOnlyFinalOffsets(t *testing.T) {
 func TestMirrorSyncLeavesOutFences(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSyncSites(t, access.Settings{Enabled: true, AllowIfNoACL: true})
+		s := newSites(t, access.Settings{Enabled: true, AllowIfNoACL: true}, 1)
 		const fence = "acl add --deny-principal User:* --operation write --topic "
 		s.on(s.from, "acl add --allow-principal User:a --operation read --topic t", fence+"t", fence+"frozen",
 			"quota set user a producer_byte_rate=1000")
@@ -173,7 +108,7 @@ func TestMirrorSyncLeavesOutFences(t *testing.T) {
 func TestMirrorSyncPrunesNothingForASourceWithoutAnAuthorizer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSyncSites(t, access.Settings{})
+		s := newSites(t, access.Settings{}, 1)
 		s.on(s.to, "acl add --allow-principal User:b --operation read --topic t")
 		s.mirror("sync --acls --prune --yes", exit.CodeOK, "the source has no authorizer", "nothing to do")
 	})
@@ -182,7 +117,7 @@ func TestMirrorSyncPrunesNothingForASourceWithoutAnAuthorizer(t *testing.T) {
 func TestMirrorCheckNamesWhatBlocks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSyncSites(t, access.Settings{Enabled: true, AllowIfNoACL: true})
+		s := newSites(t, access.Settings{Enabled: true, AllowIfNoACL: true}, 1)
 		s.on(s.from, "topic create audit", "topic create secret", "user set alice", "quota set user a producer_byte_rate=1")
 		fillTopic(t, s.from, "audit", 2)
 		open := s.from.Client(kgo.TransactionalID("tx"))

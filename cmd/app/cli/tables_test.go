@@ -46,7 +46,7 @@ var sampleColumns = map[string]string{
 	"log.message.timestamp.before.max.ms":                                      "key, feature",
 	"transaction.state.log.replication.factor":                                 "config:key",
 	"9223372036854775807":                                                      "value",
-	"2026-12-26T18:25:07.696Z":                                                 "time",
+	"2026-12-26T18:25:07.696Z":                                                 "time, last time",
 	"2026-12-26T18:25:07Z":                                                     "since, expires, started",
 	"leaderless partitions":                                                    "what, kind, snapshot_restore:",
 	"PreparingRebalance":                                                       "group:state",
@@ -62,14 +62,14 @@ var sampleColumns = map[string]string{
 	"11,12,13":                                                                 "from, to, topic:replicas, quorum_awaiting:replicas, isr, reassign_plan:copied",
 	"1fa2dea044c6":                                                             "digest",
 	"35184372088831":                                                           "metadata offset, offset, broker epoch",
-	"4294968296":                                                               "producer id, bytes, records, start, end, committed, before, after, start offset, first offset, last offset, start before, start after, deleted offsets",
+	"4294968296":                                                               "producer id, bytes, records, start, end, committed, before, after, start offset, first offset, last offset, end offset, equal records, start before, start after, deleted offsets",
 	"1023.9 GiB":                                                               "size, of",
 	"1023.9 GiB (45%)":                                                         "free",
 	"consumer":                                                                 "type, role, action, when, hold, quorum_awaiting:state, timeout, lag time, lag, pid",
 	"false":                                                                    "active, changed, current, done, fenced, ok, removed, heard, share, adding, removing, missing",
 	"1200": "id, node, on node, quorum node, broker, coordinator, leader, partition, partitions, replicas, replication, replication factor, rf, " +
 		"led, out of isr, leaderless, under-replicated, members, behind, level, min supported, max supported, iterations, held, awaiting, " +
-		"elected without all reports, may fail, restarts, copied, ready:name",
+		"elected without all reports, may fail, restarts, differences, copied, ready:name",
 	"a": "snapshot_diff:",
 
 	"12000 -> 12000": "reassign_plan:replicas, reassign_plan:leaders, reassign_plan:disk",

@@ -54,11 +54,8 @@ func (m *Mirror) CheckNewTopics(ctx context.Context, force bool) error {
 		m.warn("the source has no new topic that matches; a pattern must match the whole name")
 		return nil
 	}
-	reports, err := m.Cluster.HealthReports(ctx)
-	if err != nil {
-		return fmt.Errorf("read the health reports of the brokers: %w", err)
-	}
-	if balance, _ := m.Cluster.Balance(ctx); balance.Mode == "auto" { // it is only for a warning
+	reports, _ := m.awaitReports(ctx, func(h *quorumv1.BrokerHealth) bool { return h != nil }) // the checks name a gap
+	if balance, _ := m.Cluster.Balance(ctx); balance.Mode == "auto" {                          // it is only for a warning
 		m.warn("with balance.mode=auto, the balancer plans with half-copied sizes; turn it off during the first copy")
 	}
 	replicas := m.checkDurability(ctx, names)
@@ -196,9 +193,11 @@ func (m *Mirror) checkACLs(ctx context.Context, names []string, reports map[int3
 		return IsFence(a) || !slices.ContainsFunc(names, func(name string) bool { return coversTopic(a, name) })
 	})
 	for b := range m.Image.Brokers() {
-		if h := reports[b.ID].GetHealth(); len(acls) > 0 && h != nil && !h.GetHasAuthorizer() {
+		if h := reports[b.ID].GetHealth(); len(acls) > 0 && h == nil && b.Active() {
+			return exit.Failed("run `skiff doctor`", "broker %d has not reported whether it enforces ACLs", b.ID)
+		} else if len(acls) > 0 && h != nil && !h.GetHasAuthorizer() {
 			return exit.Failed("set authorizer.class.name on all brokers",
-				"the source has %s for these topics, but broker %d enforces none, so everybody could read them",
+				"the source has %s for these topics, but broker %d enforces none, so any client could read them",
 				human.Count(len(acls), "ACL"), b.ID)
 		}
 	}
@@ -216,26 +215,35 @@ func (m *Mirror) checkACLs(ctx context.Context, names []string, reports map[int3
 
 // FirstProblems waits until each active broker has reached the source of a new mirror, or has reported why it cannot.
 func (m *Mirror) FirstProblems(ctx context.Context) ([]inspect.MirrorProblem, error) {
-	ctx, cancel := context.WithTimeout(ctx, firstReportsTimeout)
+	limited, cancel := context.WithTimeout(ctx, m.Cluster.Config().Timeout)
 	defer cancel()
-	if err := m.Reload(ctx); err != nil {
+	if err := m.Reload(limited); err != nil {
 		return nil, err
 	}
-	for {
-		reports, _ := m.Cluster.HealthReports(ctx) // without them, every broker is silent
-		var silent []int32
+	reports, silent := m.awaitReports(ctx, func(h *quorumv1.BrokerHealth) bool {
+		return slices.ContainsFunc(h.GetMirrors(), func(h *quorumv1.MirrorHealth) bool {
+			return h.GetName() == m.Name && (h.GetContactAgeMs() >= 0 || len(h.GetProblems()) > 0)
+		})
+	})
+	if len(silent) > 0 {
+		m.warn("brokers %s have not reached the source yet; watch `skiff mirror status`", human.List(silent))
+	}
+	return m.summary(reports).Problems, nil
+}
+
+// awaitReports waits briefly until the report of each active broker passes a test. silent lists the others.
+func (m *Mirror) awaitReports(
+	ctx context.Context, ok func(*quorumv1.BrokerHealth) bool,
+) (reports map[int32]*quorumv1.HealthReport, silent []int32) {
+	for deadline := time.Now().Add(firstReportsTimeout); ; silent = nil {
+		reports, _ = m.Cluster.HealthReports(ctx) // without them, every broker is silent
 		for b := range m.Image.Brokers() {
-			if b.Active() && !slices.ContainsFunc(reports[b.ID].GetHealth().GetMirrors(), func(h *quorumv1.MirrorHealth) bool {
-				return h.GetName() == m.Name && (h.GetContactAgeMs() >= 0 || len(h.GetProblems()) > 0)
-			}) {
+			if b.Active() && !ok(reports[b.ID].GetHealth()) {
 				silent = append(silent, b.ID)
 			}
 		}
-		if len(silent) == 0 || !sleep.For(ctx, 2*pause) {
-			if len(silent) > 0 {
-				m.warn("brokers %s have not reached the source yet; watch `skiff mirror status`", human.List(silent))
-			}
-			return m.summary(reports).Problems, nil
+		if len(silent) == 0 || time.Now().After(deadline) || !sleep.For(ctx, 2*pause) {
+			return reports, silent
 		}
 	}
 }

@@ -102,7 +102,10 @@ func (c *comparison) side(i int) committed.Side { return c.logs[i].side(c.of[i],
 
 // refresh reads the offsets of a side again.
 func (c *comparison) refresh(ctx context.Context, i int) error {
-	g := c.of[1]
+	g := c.of[i]
+	if g.Topic == "" { // the partition does not exist here
+		return nil
+	}
 	logs, err := c.logs[i].Describe(ctx, []string{g.Topic})
 	if int(g.Number) < len(logs[g.Topic]) {
 		c.of[i] = logs[g.Topic][g.Number]

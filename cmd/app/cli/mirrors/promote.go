@@ -65,7 +65,9 @@ offset and time of each partition.`,
 }
 
 func (t *tool) printPromotion(cmd *cobra.Command, r migrate.Promotion, dryRun bool) error {
-	table := output.Rows{Head: []string{"topic", "partition", "end offset", "last offset", "last time"}}
+	table := output.Rows{
+		Head: []string{"topic", "partition", "end offset", "last offset", "last time"}, Spill: []string{"last time"},
+	}
 	for _, p := range r.Partitions {
 		table.Add(p.Topic, p.Partition, p.EndOffset, session.OrEmpty(p.LastOffset), p.LastTime)
 	}

@@ -58,13 +58,13 @@ func (t *tool) syncGroups(cmd *cobra.Command, groups []string, o migrate.SyncOpt
 		if err != nil {
 			return err
 		}
-		table := output.Rows{Head: []string{"GROUP", "PARTITION", "OLD", "NEW"}}
+		table := output.Rows{Head: []string{"group", "topic", "partition", "before", "after"}, Spill: []string{"group"}}
 		for _, s := range offsets {
 			old := any("-")
 			if s.Old >= 0 {
 				old = s.Old
 			}
-			table.Add(s.Group, session.PartitionText(s.Topic, s.Partition), old, s.New)
+			table.Add(s.Group, s.Topic, s.Partition, old, s.New)
 		}
 		err = output.Print(cmd.OutOrStdout(), t.Format, offsets, table)
 		if count := human.Count(len(offsets), "offset"); o.DryRun {
