@@ -19,6 +19,9 @@ func TestDeltaShows(t *testing.T) {
 		"ControllerRegistered": func(d *Delta) bool { return len(d.Controllers) > 0 },
 		"QuorumVoter":          func(d *Delta) bool { return len(d.Voters) > 0 },
 		"BalanceMark":          func(d *Delta) bool { return len(d.Marks) > 0 },
+		"Mirror":               func(d *Delta) bool { return len(d.Mirrors) > 0 },
+		"RemoveMirror":         func(d *Delta) bool { return len(d.Mirrors) > 0 },
+		"TopicMirror":          func(d *Delta) bool { return len(d.TopicMirrors) > 0 },
 		"LineageStarted":       nil,
 		"LineageConfirmed":     func(d *Delta) bool { return d.Confirmed },
 		"RecoveryElected":      func(d *Delta) bool { return len(d.Recoveries) > 0 },
@@ -94,6 +97,9 @@ func oneRecord(tb reporter, w *world, kind string) []record {
 		"DeniedCertificate":        {"deny name=User:eve"},
 		"RemoveDeniedCertificate":  {"deny name=User:eve", "allow name=User:eve"},
 		"BalanceMark":              {"mark kind=1 broker=2"},
+		"Mirror":                   {"mirror name=old"},
+		"RemoveMirror":             {"mirror name=old", "remove-mirror name=old"},
+		"TopicMirror":              {"mirror name=old", "topic name=u id=11", "topic-mirror topic=u id=11", "partition topic=11 replicas=1"},
 		"ClearElr":                 {"change topic=10 isr=1 elr=2", "clear-elr topic=t"},
 	}
 	for added, line := range map[string]string{

@@ -160,6 +160,11 @@ func (m *repairer) repair(img *Image) *Image {
 	}
 	built := a.image(img.guard, sum{})
 	repaired.topics, repaired.names, repaired.index = built.topics, built.names, built.index
+	for t := range img.Topics() { // as in RemoveTopic, a dropped topic leaves its mirror
+		if _, kept := repaired.Topic(t.id); !kept && img.IsMirrored(t.name) {
+			repaired.topicMirrors = repaired.topicMirrors.Delete(t.name)
+		}
+	}
 	m.configs(&repaired)
 	m.recoveries(&repaired)
 	repaired.objects = repaired.sumObjects()

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -189,7 +190,7 @@ func parseRecord(tb reporter, line string) record {
 	case "lineage-started":
 		return &metadatav1.Record{Kind: &metadatav1.Record_LineageStarted{LineageStarted: &metadatav1.LineageStarted{}}}
 	default:
-		if r := parseSecurityRecord(f); r != nil {
+		if r := cmp.Or(parseSecurityRecord(f), parseMirrorRecord(f)); r != nil {
 			return r
 		}
 		tb.Fatalf("unknown record %q", line)

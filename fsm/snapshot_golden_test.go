@@ -75,6 +75,7 @@ func fullImage(tb reporter) *Image {
 	} {
 		w.fold(parseRecord(tb, "mark "+line))
 	}
+	w.fold(parseRecords(tb, mirrorLines)...)
 	for _, line := range securityLines {
 		w.fold(parseRecord(tb, line))
 	}

@@ -69,6 +69,14 @@ func (img *Image) IsMirrored(topic string) bool {
 	return ok && !t.Promoted
 }
 
+// MirrorOf returns the name of the mirror that a topic follows, or "".
+func (img *Image) MirrorOf(topic string) string {
+	if t, _ := img.topicMirrors.Get(topic); !t.Promoted {
+		return t.Mirror
+	}
+	return ""
+}
+
 var topicMirrorTable = &table[string, TopicMirror]{
 	name: "mirrored topics", limit: MaxTopicMirrors, public: true, compare: byName, field: "topic_mirror",
 	in:      func(img *Image) **immutable.SortedMap[string, TopicMirror] { return &img.topicMirrors },

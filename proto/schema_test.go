@@ -43,6 +43,7 @@ var noSnapshotHome = map[string]string{
 	"RemoveAccessControlEntry":  "removes what is then not written",
 	"RemoveUserScramCredential": "removes what is then not written",
 	"RemoveDelegationToken":     "removes what is then not written",
+	"RemoveMirror":              "removes what is then not written",
 	"RemoveDeniedCertificate":   "removes what is then not written",
 }
 
