@@ -117,7 +117,7 @@ func TestANodeSpeaksOnlyForItself(t *testing.T) {
 			q.wantAccess(false, otherRole, name, strings.Replace(request, "ID", "2", 1))
 		}
 		for name := range strings.FieldsSeq(
-			"Register Session AlterPartitions ReserveProducerIDs ReportInventory AssignReplicas ReportUsage UploadCopy") {
+			"Register Session AlterPartitions ReserveProducerIDs ReportInventory AssignReplicas ReportUsage UploadCopy FollowTopics") {
 			check(broker, controller, name, "broker_id: ID")
 		}
 		check(broker, controller, "ReportPosition", "position {broker_id: ID}")
@@ -125,7 +125,7 @@ func TestANodeSpeaksOnlyForItself(t *testing.T) {
 		check(controller, broker, "Join", "node_id: ID")
 		q.wantAccess(false, broker, "ReportInventory", "broker_id: 2", "broker_id: 1")
 		for name := range strings.FieldsSeq(
-			"Prepare Commit StageSnapshot SaveSnapshot Entries PrepareRecovery DownloadCopy ConfirmLineage") {
+			"Prepare Commit StageSnapshot SaveSnapshot Entries PrepareRecovery DownloadCopy ConfirmLineage CreateMirror AlterMirror DeleteMirror PromoteTopics") {
 			q.wantAccess(false, broker, name, "")
 		}
 	})
@@ -155,12 +155,20 @@ func TestACLsApplyOnTheQuorumPort(t *testing.T) {
 			{"ExpireDelegationToken", `token_id: "x"`, authorizer.Alter, authorizer.Cluster()},
 			{"Follow", "", authorizer.ClusterAction, authorizer.Cluster()},
 		} {
-			q.wantAccess(false, alice, c.method, c.request)
-			q.allow("alice", c.needs, c.on)
-			q.wantAccess(true, alice, c.method, c.request)
+			for _, allowed := range []bool{false, true} {
+				if allowed {
+					q.allow("alice", c.needs, c.on)
+				}
+				q.wantAccess(allowed, alice, c.method, c.request)
+				if c.needs == authorizer.Alter && c.on == authorizer.Cluster() {
+					for name := range strings.FieldsSeq("CreateMirror AlterMirror DeleteMirror PromoteTopics") {
+						q.wantAccess(allowed, alice, name, "")
+					}
+				}
+			}
 		}
 		q.allow("alice", authorizer.All, authorizer.Cluster())
-		for name := range strings.FieldsSeq("SaveSnapshot Entries Prepare RegisterController PrepareRecovery") {
+		for name := range strings.FieldsSeq("SaveSnapshot Entries Prepare RegisterController PrepareRecovery FollowTopics") {
 			q.wantAccess(false, alice, name, "")
 		}
 	})

@@ -52,16 +52,24 @@ func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 		"DenyCertificate":        refusedWhile(DenyCertificate, &controllerv1.DenyCertificateRequest{}),
 		"AllowCertificate":       refusedWhile(AllowCertificate, &controllerv1.AllowCertificateRequest{}),
 		"ListDeniedCertificates": refusedWhile(ListDeniedCertificates, &controllerv1.ListDeniedCertificatesRequest{}),
+
+		"CreateMirror":  refusedWhile(CreateMirror, &controllerv1.CreateMirrorRequest{}),
+		"AlterMirror":   refusedWhile(AlterMirror, &controllerv1.AlterMirrorRequest{Paused: new(false)}),
+		"DeleteMirror":  refusedWhile(DeleteMirror, &controllerv1.DeleteMirrorRequest{}),
+		"PromoteTopics": refusedWhile(PromoteTopics, &controllerv1.PromoteTopicsRequest{}),
+		"FollowTopics":  refusedWhile(FollowTopics, &controllerv1.FollowTopicsRequest{}),
 	}
 	maps.Copy(requests, securityRequests())
 	goesOn := map[string]bool{
 		"ConfirmLineage": true, "ListAwaiting": true, "ElectAwaiting": true, "ListStrays": true, "Diagnose": true, "DescribeBalance": true,
 		"ListAcls": true, "ListScramCredentials": true, "ListDelegationTokens": true, "DescribeUsage": true,
 		"DenyCertificate": true, "AllowCertificate": true, "ListDeniedCertificates": true,
+		"FollowTopics": true, // it is refused because every mirror is paused
 	}
 	w := newWorld(t)
 	w.cmdRestore(nil)
-	for _, m := range slices.Concat(controllerv1.AdminService_ServiceDesc.Methods, controllerv1.SecurityService_ServiceDesc.Methods) {
+	for _, m := range slices.Concat(controllerv1.AdminService_ServiceDesc.Methods, controllerv1.SecurityService_ServiceDesc.Methods,
+		controllerv1.MirrorService_ServiceDesc.Methods) {
 		request, known := requests[m.MethodName]
 		if !known {
 			t.Errorf("%s: nothing says whether it is refused while the lineage is unconfirmed", m.MethodName)

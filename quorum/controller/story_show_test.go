@@ -104,7 +104,7 @@ func (w *world) recordText(r *metadatav1.Record) string {
 		return fmt.Sprintf("controller %d at %s:%d",
 			c.GetNodeId(), c.GetListeners()[0].GetHost(), c.GetListeners()[0].GetPort())
 	}
-	if text := w.securityText(r); text != "" {
+	if text := w.securityText(r) + mirrorText(r); text != "" {
 		return text
 	}
 	return r.String()

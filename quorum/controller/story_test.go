@@ -118,6 +118,7 @@ func (w *world) run(d *datadriven.TestData) string {
 	}
 	maps.Copy(commands, w.securityCommands())
 	maps.Copy(commands, w.balancerCommands())
+	maps.Copy(commands, w.mirrorCommands())
 	command, ok := commands[d.Cmd]
 	if !ok {
 		w.t.Fatalf("unknown command %s", d.Cmd)

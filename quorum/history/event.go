@@ -123,6 +123,7 @@ func changesOf(d *fsm.Delta, before, after *fsm.Image, f Filter) []*quorumv1.His
 			list = append(list, configChange(c, before, after))
 		}
 	}
+	list = append(list, mirrorChanges(d, before, after, f)...)
 	if f.all() {
 		list = append(list, quorumChanges(d, before, after)...)
 		list = append(list, securityChanges(&d.Security, before, after)...)
