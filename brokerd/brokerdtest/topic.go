@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
@@ -93,6 +95,25 @@ func (c *Cluster) AwaitISR(topic string, partition int32, ids ...int32) {
 		slices.Sort(isr)
 		return slices.Equal(isr, ids)
 	})
+}
+
+// MirrorWithoutSource creates a mirror for which the brokers have no file, and topics of one partition that follow it.
+func (c *Cluster) MirrorWithoutSource(name string, topics ...string) {
+	c.t.Helper()
+	controller, record := c.Controller(), &metadatav1.Mirror{Name: name, SourceClusterId: "source", Topics: ".*"}
+	b, _ := c.Image().Broker(1)
+	req := &controllerv1.FollowTopicsRequest{BrokerId: 1, BrokerEpoch: b.Epoch, Mirror: name, SourceClusterId: "source"}
+	for _, topic := range topics {
+		req.Topics = append(req.Topics, &controllerv1.SourceTopic{Name: topic, NumPartitions: 1, ReplicationFactor: 1})
+	}
+	_, err := controller.CreateMirror(c.t.Context(), &controllerv1.CreateMirrorRequest{Mirror: record})
+	if err == nil {
+		_, err = controller.FollowTopics(c.t.Context(), req)
+	}
+	if err != nil {
+		c.t.Fatalf("create mirror %s: %v", name, err)
+	}
+	c.AwaitSame()
 }
 
 // Controller is a client of the quorum on the host "tool", closed with the test.

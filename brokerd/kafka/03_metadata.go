@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
+	"github.com/skiffmq/skiff/internal/wire"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -96,7 +97,7 @@ func (s *Server) describeMetadata(c *call, req *kmsg.MetadataRequest) (resp *kms
 		resp.AuthorizedOperations = c.clusterOperations()
 	}
 	d := topicDescriber{img: img, call: c, version: req.Version, operations: req.IncludeTopicAuthorizedOperations}
-	d.defaults = s.config.AutoCreated
+	d.defaults, d.mirrors = s.config.AutoCreated, wire.AsksForMirrors(req)
 	d.autoCreate = s.config.AutoCreateTopics && (req.Version < 4 || req.AllowAutoTopicCreation)
 	if wantsAllTopics(req) {
 		resp.Topics = d.all()
@@ -135,8 +136,8 @@ type topicDescriber struct {
 	img     *fsm.Image
 	call    *call
 	version int16
-	// operations is set if the client requested the authorized operations.
-	operations bool
+	// operations and mirrors are set if the client requested the authorized operations, or the topics' mirrors.
+	operations, mirrors bool
 	// autoCreate is set if both the broker and the request allow auto-creation.
 	autoCreate bool
 	defaults   TopicDefaults
@@ -243,7 +244,9 @@ func (d *topicDescriber) header(name string) kmsg.MetadataResponseTopic {
 
 func (d *topicDescriber) topic(t *fsm.Topic) kmsg.MetadataResponseTopic {
 	m := d.header(t.Name())
-	m.TopicID = t.ID()
+	if m.TopicID = t.ID(); d.mirrors && d.img.IsMirrored(t.Name()) {
+		wire.SetMirror(&m, d.img.MirrorOf(t.Name()))
+	}
 	m.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, t.NumPartitions())
 	for i, p := range t.Partitions() {
 		m.Partitions = append(m.Partitions, d.partition(fsm.PartitionID{Topic: t.ID(), Partition: i}, p))

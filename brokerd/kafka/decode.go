@@ -58,7 +58,11 @@ func (c *conn) decode(ctx context.Context, req request) (_ kmsg.Request, items i
 		return nil, 0, err
 	}
 	if found.Tags > 0 && !isBetweenBrokers(req.header) && req.header.Key != kmsg.ListOffsets.Int16() {
-		dropUnknownTags(reflect.ValueOf(body))
+		metadata, _ := body.(*kmsg.MetadataRequest)
+		mirrors := metadata != nil && wire.AsksForMirrors(metadata)
+		if dropUnknownTags(reflect.ValueOf(body)); mirrors {
+			wire.AskForMirrors(metadata)
+		}
 	}
 	return body, found.Items, nil
 }

@@ -72,7 +72,7 @@ func (c *Console) topicPage(r *request) (*view, error) {
 	c.awaitAdvice(r)
 	examples := memo(r, "examples of "+t.Name, func() []fsm.Partition { return live.WorstPartitions(t) })
 	data := topicData{
-		topicRow: topicRowOf(t, measured.Value.Value.sizes),
+		topicRow: topicRowOf(r.Image, t, measured.Value.Value.sizes),
 		Verdict:  c.currentVerdict(r, c.past.TopicVerdict(r.moment, t, examples)),
 		Offsets:  measured.Value.Value.offsets, Measurement: measurementOf("Offsets and sizes", measured),
 		Configs: configs(), Why: r.moment.Why(past.Topic(t.Name), whyMax), Commands: topicCommands(t),

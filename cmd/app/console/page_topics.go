@@ -22,15 +22,20 @@ type topicsData struct {
 type topicRow struct {
 	past.TopicSummary
 	Internal bool
+	// Mirror is the mirror that the topic follows, or empty.
+	Mirror   string
 	Replicas int
 	// Sizes has only what the brokers have reported.
 	Sizes inspect.ListedTopic
 	In    rate
 }
 
-func topicRowOf(t past.TopicSummary, sizes inspect.ListedTopic) topicRow {
+func topicRowOf(img *fsm.Image, t past.TopicSummary, sizes inspect.ListedTopic) topicRow {
 	first, _ := t.Topic.Partition(0)
-	return topicRow{TopicSummary: t, Internal: isInternal(t.Name), Replicas: len(first.Replicas) - len(first.Adding), Sizes: sizes}
+	return topicRow{
+		TopicSummary: t, Internal: isInternal(t.Name), Mirror: img.MirrorOf(t.Name),
+		Replicas: len(first.Replicas) - len(first.Adding), Sizes: sizes,
+	}
 }
 
 func (c *Console) topicsPage(r *request) (*view, error) {
@@ -64,7 +69,7 @@ func (c *Console) topicsPage(r *request) (*view, error) {
 	})
 	topics, data.Pager = paginate(r, topics, rowsMax)
 	for _, t := range topics {
-		row := topicRowOf(t, sizes[t.Topic.ID()])
+		row := topicRowOf(r.Image, t, sizes[t.Topic.ID()])
 		if !r.Past {
 			row.In = rate(c.traffic.Topic(t.Topic.ID()).RecordsIn)
 		}

@@ -258,3 +258,8 @@ func (p *MirrorProblem) explain(mirror string) (effect string, fix advice.Step) 
 	}
 	return "has a problem that this build does not know", next("read the log of broker %d", p.Brokers[0])
 }
+
+// ResumeMirror returns the step for a paused mirror. A restore pauses all, and can undo a promotion.
+func ResumeMirror(name string) advice.Step {
+	return advice.Next("run `skiff mirror alter %s --paused=false`; if a restore has undone a promotion, first repeat that with `skiff mirror promote %s TOPIC --source-lost`", name, name)
+}

@@ -10,12 +10,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // Topic is a topic with its partitions.
 type Topic struct {
 	Name string `json:"name"`
 	ID   string `json:"id"`
+	// Mirror is the mirror that the topic follows. The topic is then read-only.
+	Mirror string `json:"mirror,omitempty"`
 	// Configs holds the topic's own configs, without defaults. It is nil if they could not be read.
 	Configs    map[string]string `json:"configs"`
 	Partitions []Partition       `json:"partitions"`
@@ -57,6 +60,7 @@ type ReplicaLog struct {
 type ListedTopic struct {
 	Name            string `json:"name"`
 	ID              string `json:"id"`
+	Mirror          string `json:"mirror,omitempty"`
 	Partitions      int    `json:"partitions"`
 	Replicas        int    `json:"replication_factor"`
 	UnderReplicated int    `json:"under_replicated"`
@@ -69,7 +73,7 @@ type ListedTopic struct {
 
 // Listed summarises the topic.
 func (t Topic) Listed() ListedTopic {
-	s, complete := ListedTopic{Name: t.Name, ID: t.ID, Partitions: len(t.Partitions)}, true
+	s, complete := ListedTopic{Name: t.Name, ID: t.ID, Mirror: t.Mirror, Partitions: len(t.Partitions)}, true
 	for _, p := range t.Partitions {
 		s.Replicas = max(s.Replicas, len(p.Replicas)-len(p.adding)) // partitions can differ
 		if state := (fsm.Partition{Replicas: p.Replicas, ISR: p.ISR, Adding: p.adding}); state.UnderReplicated() {
@@ -119,6 +123,7 @@ func Plus[T int64 | float64](a, b *T) *T {
 // TopicOf returns what the metadata has about a topic. Without numbers, the result has all partitions.
 func TopicOf(img *fsm.Image, t *fsm.Topic, numbers ...int32) Topic {
 	d := Topic{Name: t.Name(), ID: t.ID().String(), Configs: map[string]string{}, Partitions: []Partition{}}
+	d.Mirror = img.MirrorOf(t.Name())
 	for _, c := range img.Configs(fsm.TopicResource(t.Name())) {
 		d.Configs[c.Key] = c.Value
 	}
@@ -161,7 +166,7 @@ func (a *Admin) topics(ctx context.Context, names ...string) ([]Topic, error) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	resp, err := req.RequestWith(ctx, a.Kafka)
+	resp, err := wire.AskForMirrors(req).RequestWith(ctx, a.Kafka)
 	if err != nil {
 		return nil, err
 	}
@@ -175,6 +180,7 @@ func topicsIn(resp *kmsg.MetadataResponse) []Topic {
 			continue
 		}
 		d := Topic{Name: *t.Topic, ID: fsm.UUID(t.TopicID).String(), Err: kerr.ErrorForCode(t.ErrorCode)}
+		d.Mirror = wire.MirrorOf(&t)
 		for _, p := range t.Partitions {
 			d.add(Partition{Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, Offline: p.OfflineReplicas})
 		}

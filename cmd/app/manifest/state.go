@@ -29,6 +29,8 @@ type State struct {
 type LiveTopic struct {
 	ID       fsm.UUID
 	Internal bool
+	// Mirror is the mirror that the topic follows, or empty.
+	Mirror string
 	// Deleted means that the topic does not exist, and that an undelete would give it this state.
 	Deleted bool
 	// LastFactor is the replication factor at the deletion.

@@ -60,6 +60,7 @@ command leaves them out.`,
 			for _, topic := range list {
 				table.Add(topic.Name, topic.ID, topic.Partitions, topic.Replicas, topic.UnderReplicated,
 					topic.Leaderless, session.KnownSize(topic.SizeBytes), session.KnownSize(topic.DiskBytes))
+				table.Note(mirrorText(topic.Mirror))
 			}
 			return output.Print(cmd.OutOrStdout(), s.Format, list, session.WithoutEmpty(table, "size"))
 		},
@@ -149,11 +150,19 @@ func partitionTable(list []inspect.Topic) output.Rows {
 				strings.Join(lags,
 					","), session.OrEmpty(p.StartOffset), session.OrEmpty(p.EndOffset), session.KnownSize(p.SizeBytes))
 		}
+		table.Note(mirrorText(t.Mirror))
 		if len(t.Configs) > 0 {
 			table.Note("configs: " + configsText(t))
 		}
 	}
 	return session.WithoutEmpty(table, "start", "end", "size")
+}
+
+func mirrorText(mirror string) string {
+	if mirror == "" {
+		return ""
+	}
+	return "read-only: follows mirror " + mirror
 }
 
 // configsText lists the topic's own configs, and marks those that do not do what they say.

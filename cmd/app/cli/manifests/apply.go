@@ -48,6 +48,7 @@ func ApplyCommand() *cobra.Command {
 A listed object gets exactly the listed configs. An unlisted topic is never deleted or changed; only
 "state: absent" deletes one. A step that can remove records or weaken their protection needs a
 confirmation on the terminal, or --yes. If a run is interrupted, run it again.
+A mirrored topic is left alone until its promotion.
 
 The exit code is 10 if --check finds a difference, or if an undo is incomplete.`,
 		Example: `  skiff apply -f cluster.yaml --dry-run
@@ -107,6 +108,10 @@ func (a Apply) Run(ctx context.Context, s *session.Session, m *manifest.Manifest
 		return err
 	}
 	switch differences := len(p.Steps) + len(p.Skipped); {
+	case differences == 0 && len(p.Mirrored) > 0:
+		fmt.Fprintf(progress, "apart from %s, the cluster matches the file; there is nothing to do\n",
+			human.Count(len(p.Mirrored), "mirrored topic"))
+		return nil
 	case differences == 0:
 		fmt.Fprintf(progress, "the cluster matches %s; there is nothing to do\n", cmp.Or(a.Origin, "the file"))
 		return nil

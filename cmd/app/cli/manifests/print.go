@@ -34,6 +34,9 @@ func printPlan(stdout, stderr io.Writer, format output.Format, p *plan.Plan) err
 			table.Note("next: " + s.Next)
 		}
 	}
+	for _, name := range p.Mirrored {
+		table.Add("keep", name+" (mirrored; the file applies after `skiff mirror promote`)")
+	}
 	for i, name := range p.Unlisted {
 		if i == unlistedShown && format == output.Table {
 			table.Add("keep", fmt.Sprintf("%d more that are not listed; -o wide names them", len(p.Unlisted)-i))

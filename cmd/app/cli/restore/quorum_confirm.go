@@ -60,20 +60,20 @@ func confirmRestore(s *session.Session, cmd *cobra.Command, dryRun, yes bool) er
 	if err != nil {
 		return err
 	}
-	deletions, strays := []string{}, []string{}
+	deletions, strays, mirrors := []string{}, []string{}, []string{}
 	if !status.GetConfirmed() {
 		held, err := c.ListStrays(ctx, &controllerv1.ListStraysRequest{Context: session.RequestContext("ListStrays")})
 		if err != nil {
 			return advice.QuorumError("list strays", err)
 		}
-		strays = strayRecords(held)
+		strays, mirrors = strayRecords(held), readPausedMirrors(ctx, c)
 		deletions = append(append(deletions, data.ListDeletions(ctx, s, nil)...), lateRecords(status)...)
 	}
 	session.PrintWarnings(cmd.ErrOrStderr(), deletions)
 	if len(deletions) > 0 && dryRun {
 		fmt.Fprintln(cmd.ErrOrStderr(), "to keep a topic's records, change its configs before you confirm, for example with `skiff config set topic NAME retention.ms=-1`")
 	}
-	session.PrintWarnings(cmd.ErrOrStderr(), strays)
+	session.PrintWarnings(cmd.ErrOrStderr(), slices.Concat(strays, mirrors))
 	if deletions = append(deletions, strays...); len(deletions) > 0 && !dryRun && !yes {
 		if err := session.Confirm(cmd, "confirm the restore, and delete these records?"); err != nil {
 			return err

@@ -198,6 +198,7 @@ func (r *recovering) activate(ctx context.Context, done bootstrap.Recovered) (co
 		return false, exit.Failed("run `skiff doctor`", "the quorum is recovered, but: %v", err)
 	}
 	r.note(fmt.Sprintf("node %d is the active controller", active.GetNodeId()))
+	session.PrintWarnings(r.stderr, readPausedMirrors(ctx, c))
 	if !r.confirm || !done.Report.Complete() {
 		return !active.GetUnconfirmed(), nil
 	}

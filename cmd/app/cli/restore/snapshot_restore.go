@@ -263,7 +263,7 @@ func (r *restoring) report(path string, done bootstrap.Restored) error {
 	if r.dryRun && !done.Resumed {
 		value.hideRandomIDs(r.replace || r.clusterID != "")
 	}
-	for _, w := range done.Warnings {
+	for _, w := range append(done.Warnings, pausedMirrors(done.After)...) {
 		r.note("warning: " + w)
 	}
 	if len(done.NotAsked) > 0 && len(done.Running) == 0 { // no broker is ahead of a running quorum

@@ -42,7 +42,7 @@ func (s *brokerSurvey) addTo(r *Report) {
 		}
 	}
 	effects := append(s.replication(partitions, causes), s.transactions()...)
-	effects, later = append(effects, s.refusals()...), append(later, s.uncompactedInternalTopics()...)
+	effects, later = append(effects, s.refusals()...), slices.Concat(later, s.uncompactedInternalTopics(), s.mirrors())
 	r.add(slices.Concat(causes, byCause(append(effects, cmp.Or(s.waiting, s.leaderless()))), byCause(later))...)
 	if len(s.brokers) == 0 {
 		r.add(finding.Note(finding.NodeDown, next("start a broker, and read its log if it exits"),

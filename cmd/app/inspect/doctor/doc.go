@@ -11,6 +11,7 @@
 //	one voter                quorum_voter.go                           Quorum.voterProblem
 //	one broker               brokers.go, disks.go, listeners.go        probedBroker.problem, probedBroker.notes
 //	partitions, topics       replication.go, coordinators.go           brokerSurvey.addTo
+//	mirrors                  mirrors.go                                brokerSurvey.addTo
 //	needs another request    balance.go, groups.go, transactions.go    runChecks
 //
 // A warning that a broker logs needs no check: refusals.go reports it. Package finding has the kinds and their order.

@@ -34,6 +34,7 @@ const (
 	Transaction  Kind = "transaction"
 	Refusal      Kind = "refusal"
 	GivenUp      Kind = "given_up"
+	Mirror       Kind = "mirror"
 	Clock        Kind = "clock"
 	Maintenance  Kind = "maintenance"
 	Group        Kind = "group"
@@ -46,7 +47,7 @@ const (
 var causesFirst = []Kind{
 	TwoQuorums, RolledBack, Certificate, Refused, WrongCluster, NoMajority,
 	Version, Disk, LostDisk, Address, NodeDown, NotReady, Link,
-	Replication, Reassignment, Coordinator, Transaction, Refusal, GivenUp, Clock, Maintenance, Group, Unchecked,
+	Replication, Reassignment, Coordinator, Transaction, Refusal, GivenUp, Mirror, Clock, Maintenance, Group, Unchecked,
 }
 
 // Rank is lower for a cause than for its effects.
@@ -106,7 +107,7 @@ func (f *Finding) IsProblem() bool { return f.Level == LevelWarning || f.Level =
 // NeedsAttention reports whether f forbids saying that all is well: it is a problem, or clients may be affected.
 func (f *Finding) NeedsAttention() bool {
 	return f.IsProblem() ||
-		f.Level == LevelNote && slices.Contains([]Kind{NodeDown, Refusal, Transaction, Group, Unchecked}, f.Kind)
+		f.Level == LevelNote && slices.Contains([]Kind{NodeDown, Refusal, Transaction, Mirror, Group, Unchecked}, f.Kind)
 }
 
 // String returns the cause and the next step.

@@ -54,6 +54,8 @@ type Plan struct {
 	Skipped []Skipped `json:"skipped"`
 	// Unlisted names the objects that stay although no file lists them, such as "topic orders".
 	Unlisted []string `json:"unlisted"`
+	// Mirrored names the listed topics that follow a mirror. They stay as they are until their promotion.
+	Mirrored []string `json:"mirrored,omitempty"`
 	// Prunable counts the objects that --prune would remove.
 	Prunable int `json:"prunable"`
 }

@@ -49,6 +49,8 @@ func (b *builder) topic(r fsm.ConfigResource, want manifest.Topic) {
 			fmt.Sprintf("`skiff topic undelete --id %s --name %s-old` recovers the old topic beside the new one",
 				want.ID, r.Name),
 			"the name now has the id %s, not %s; a producer may have auto-created it", live.ID, want.ID)
+	case live.Mirror != "": // it follows the source, and the mirror would copy it again after a deletion
+		b.plan.Mirrored = append(b.plan.Mirrored, r.String())
 	case want.Absent && exists:
 		gone := disappears()
 		gone.Risk, gone.Loss = "the topic is deleted", &Loss{Topics: []string{r.Name}}

@@ -19,6 +19,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/wire"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -121,7 +122,7 @@ func (r *Remote) readTopics(ctx context.Context, q query) error {
 	if err := r.withAdmin(ctx, listMoves); err != nil {
 		return err
 	}
-	resp, err := (&kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: !q.export}).RequestWith(ctx, r)
+	resp, err := wire.AskForMirrors(&kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: !q.export}).RequestWith(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -134,7 +135,7 @@ func (r *Remote) readTopics(ctx context.Context, q query) error {
 		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
 			return advice.ItemError("topic "+name, err)
 		}
-		live := manifest.LiveTopic{ID: t.TopicID, Internal: t.IsInternal}
+		live := manifest.LiveTopic{ID: t.TopicID, Internal: t.IsInternal, Mirror: wire.MirrorOf(&t)}
 		slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int {
 			return cmp.Compare(a.Partition, b.Partition)
 		})

@@ -84,7 +84,7 @@ func (r *Remote) readImage() {
 		resources = append(resources, fsm.GroupResource(id))
 	}
 	for t := range img.Topics() {
-		live := manifest.LiveTopic{ID: t.ID(), Internal: fsm.IsInternalTopic(t.Name())}
+		live := manifest.LiveTopic{ID: t.ID(), Internal: fsm.IsInternalTopic(t.Name()), Mirror: img.MirrorOf(t.Name())}
 		for _, p := range t.Partitions() {
 			live.Partitions = append(live.Partitions,
 				manifest.Partition{Leader: p.Leader, Replicas: without(p.Replicas, p.Removing...), ISR: p.ISR})
