@@ -10,7 +10,7 @@ import (
 var envPrefixes = []string{"KAFKA_", "SKIFF_"}
 
 // OwnVariables matches the SKIFF_ variables that are not config keys.
-var OwnVariables = regexp.MustCompile(`^SKIFF_(DATA|CONTROLLERS|COMMAND_CONFIG|PROFILE|PROFILE_FILE|SCHEMA_REGISTRY|CONSOLE_(PASSWORD|PASSWORD_FILE|LISTEN|ALLOWED_HOSTS)|CONTAINER|COMBINED|SINGLE_BROKER|INITIAL_USERS|CI|KEEP|BIN|TEST_.*)$`)
+var OwnVariables = regexp.MustCompile(`^SKIFF_(DATA|CONTROLLERS|COMMAND_CONFIG|SOURCE_CONFIG|PROFILE|PROFILE_FILE|SCHEMA_REGISTRY|CONSOLE_(PASSWORD|PASSWORD_FILE|LISTEN|ALLOWED_HOSTS)|CONTAINER|COMBINED|SINGLE_BROKER|INITIAL_USERS|CI|KEEP|BIN|TEST_.*)$`)
 
 // serviceLink matches the variables that Kubernetes puts into every pod for a Service named skiff or kafka.
 var serviceLink = regexp.MustCompile(`^(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_\d+_(TCP|UDP)(_.*)?)?)$`)
