@@ -308,6 +308,7 @@ spec:
           workingDir: /tmp
           volumeMounts:
             - {name: tool, mountPath: /etc/skiff/tool, readOnly: true}
+            - {name: mirrors, mountPath: /etc/skiff/mirrors, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
         - name: tool
@@ -321,6 +322,7 @@ spec:
               - secret:
                   name: skiff-admin-tls
                   optional: false
+        - {name: mirrors, secret: {secretName: "skiff-mirrors", optional: true, defaultMode: 0440}}
         - {name: tmp, emptyDir: {}}
 ---
 # Source: skiff/templates/console.yaml
@@ -513,6 +515,7 @@ spec:
             - "--set=auto.create.topics.enable=false"
             - "--set=default.replication.factor=3"
             - "--set=min.insync.replicas=2"
+            - "--set=mirror.config.dir=/etc/skiff/mirrors"
             - "--set=sasl.enabled.mechanisms=SCRAM-SHA-512"
             - "--set=super.users=User:admin;User:CN=admin"
           ports:
@@ -555,6 +558,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/skiff}
             - {name: tls, mountPath: /etc/skiff/tls, readOnly: true}
+            - {name: mirrors, mountPath: /etc/skiff/mirrors, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
         - {name: tmp, emptyDir: {}}
@@ -564,6 +568,7 @@ spec:
             sources:
               - secret: {name: skiff-broker-tls}
               - secret: {name: skiff-metrics, items: [{key: token, path: token}]}
+        - {name: mirrors, secret: {secretName: "skiff-mirrors", optional: true, defaultMode: 0440}}
         # Only the init container mounts this. The broker has no credentials for Kubernetes.
         - name: account
           projected:

@@ -87,6 +87,11 @@ apply:
   # Also set the passwords of existing users.
   setPasswords: false
 
+mirror:
+  # The Secret with a key NAME.properties for each mirror. The brokers and the admin pod have it at /etc/skiff/mirrors.
+  # It may be created or changed at any time, without a restart. "" stands for the chart's prefix, as in skiff-mirrors.
+  secret: ""
+
 # These two cannot change after the installation.
 security:
   # TLS on every port, SCRAM-SHA-512 for clients, and ACLs. With false, every pod can read and change everything.

@@ -50,7 +50,9 @@ func TestReferenceOfThePlainManifests(t *testing.T) {
 }
 
 func TestScalingRestartsNoOtherPod(t *testing.T) {
-	for _, values := range []string{everything, "security.enabled=false,rack.nodeLabel=", "security.ownCertificates=true"} {
+	for _, values := range []string{
+		everything, "security.enabled=false,rack.nodeLabel=", "security.ownCertificates=true",
+	} {
 		small, large := render(t, values), render(t, values+",broker.replicas=12,quorum.replicas=5")
 		for name, kind := range map[string]string{
 			"skiff-broker": "StatefulSet", "skiff-quorum": "StatefulSet", "skiff-console": "Deployment",
@@ -74,6 +76,30 @@ func TestConfigReachesTheNodesUnchanged(t *testing.T) {
 			if !slices.Contains(args, any("--set="+want)) {
 				t.Errorf("%s lacks %s in %v", name, want, args)
 			}
+		}
+	}
+}
+
+// The kubelet updates a mounted Secret, unless it has a subPath. The console needs no credentials of a source.
+func TestMirrorsGetTheirSecretWithoutARestart(t *testing.T) {
+	for values, secret := range map[string]string{"": "skiff-mirrors", "mirror.secret=old,security.enabled=false": "old"} {
+		manifests := render(t, values)
+		for object, want := range map[string]bool{
+			"StatefulSet skiff-broker": true, "Deployment skiff-admin": true,
+			"StatefulSet skiff-quorum": false, "Deployment skiff-console": false,
+		} {
+			kind, name, _ := strings.Cut(object, " ")
+			spec := fmt.Sprint(find(t, manifests, kind, name, "spec"))
+			for _, text := range []string{
+				"[mountPath:/etc/skiff/mirrors name:mirrors readOnly:true]", "optional:true secretName:" + secret + "]",
+			} {
+				if strings.Contains(spec, text) != want {
+					t.Errorf("with %q, %s has %q: %t, want %t", values, object, text, !want, want)
+				}
+			}
+		}
+		if want := "--set=mirror.config.dir=/etc/skiff/mirrors"; strings.Count(manifests, want) != 1 {
+			t.Errorf("with %q, not exactly the brokers have %s", values, want)
 		}
 	}
 }
@@ -145,7 +171,9 @@ func TestValuesReachTheirObjects(t *testing.T) {
 		},
 		"Deployment skiff-admin":   {"team:a", "priorityClassName:higher"},
 		"Deployment skiff-console": {"team:a", "priorityClassName:higher"},
-		"Job skiff-prepare":        {"team:a", "--broker-config=typo=1", "--quorum-config=typo=1", "--quorum-config=balance.mode=auto"},
+		"Job skiff-prepare": {
+			"team:a", "--broker-config=typo=1", "--quorum-config=typo=1", "--quorum-config=balance.mode=auto",
+		},
 		"Job skiff-apply":          {"team:a", "priorityClassName:higher", "--yes", "--set-passwords", "skiff-admin-tls"},
 		"Service skiff-external-3": {"loadBalancerSourceRanges:[203.0.113.0/24]"},
 	} {

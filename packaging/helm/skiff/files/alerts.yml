@@ -209,6 +209,13 @@ groups:
         annotations:
           summary: "The balancer cannot remove a broker, replace a dead one, or relieve a full directory."
           command: skiff balance status
+      - alert: SkiffMirrorHasProblems
+        expr: sum by (cluster, mirror) (skiff_mirror_problems) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} cannot copy everything, or its source has deleted records before they were copied."
+          command: skiff mirror status
       - alert: SkiffManyFailedLogins
         expr: sum by (cluster, listener) (rate(skiff_listener_authentication_failures_total[5m])) > 1
         for: 10m

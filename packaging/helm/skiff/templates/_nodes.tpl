@@ -44,6 +44,7 @@ file in a ConfigMap. So if an update stops at a bad value, the other pods can st
   {{- if gt (int $factor) 3 }}
     {{- $defaults = dict "offsets.topic.replication.factor" $factor "transaction.state.log.replication.factor" $factor }}
   {{- end }}
+  {{- $defaults = set $defaults "mirror.config.dir" "/etc/skiff/mirrors" }}
   {{- if $.Values.security.enabled }}
     {{- $defaults = set $defaults "sasl.enabled.mechanisms" "SCRAM-SHA-512" }}
   {{- end }}
@@ -180,6 +181,9 @@ volumeMounts:
   {{- end }}
   {{- range $i, $secret := $values.secrets }}
   - {name: secret-{{ $i }}, mountPath: /etc/skiff/secrets/{{ $secret }}, readOnly: true}
+  {{- end }}
+  {{- if eq (last .) "broker" }}
+  - {name: mirrors, mountPath: /etc/skiff/mirrors, readOnly: true}
   {{- end }}
   - {name: tmp, mountPath: /tmp}
   {{- if include "skiff.snapshots" . }}

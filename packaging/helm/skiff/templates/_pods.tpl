@@ -59,6 +59,12 @@ tolerations: {{ toJson . }}
       {{- end }}
 {{- end }}
 
+{{/* The files of the mirrors. The Secret is optional, so that a first mirror needs no restart of the brokers. */}}
+{{- define "skiff.mirrorVolume" -}}
+{{- $secret := (.Values.mirror).secret | default (printf "%s-mirrors" (include "skiff.name" .)) -}}
+- {name: mirrors, secret: {secretName: {{ $secret | quote }}, optional: true, defaultMode: 0440}}
+{{- end }}
+
 {{/* The container of `skiff kubernetes STEP`, with the rights of a super user. */}}
 {{- define "skiff.step" -}}
 {{- $ := first . -}}

@@ -30,9 +30,11 @@ spec:
           workingDir: /tmp
           volumeMounts:
             - {name: tool, mountPath: /etc/skiff/tool, readOnly: true}
+            - {name: mirrors, mountPath: /etc/skiff/mirrors, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
         {{- include "skiff.toolVolume" (dict "root" . "component" "admin" "optional" false) | nindent 8 }}
+        {{- include "skiff.mirrorVolume" . | nindent 8 }}
         - {name: tmp, emptyDir: {}}
 ---
 apiVersion: v1

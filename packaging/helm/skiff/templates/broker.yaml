@@ -55,6 +55,7 @@
           {{- include "skiff.node" $broker | nindent 10 }}
       volumes:
         {{- include "skiff.nodeVolumes" $broker | nindent 8 }}
+        {{- include "skiff.mirrorVolume" . | nindent 8 }}
         {{- if .Values.rack.nodeLabel }}
         # Only the init container mounts this. The broker has no credentials for Kubernetes.
         - name: account

@@ -11,6 +11,7 @@ healthy:
   kafka_controller_kafkacontroller_fencedbrokercount: 0
   kafka_controller_controllerstats_uncleanleaderelections_total: 2
   skiff_balancer_problems: 0
+  skiff_mirror_problems{mirror="old"}: 0
   skiff_unwritable_brokers: 0
   skiff_quorum_voters: 3
   skiff_quorum_failure_tolerance: 1
@@ -106,6 +107,7 @@ cases:
   - {fires: SkiffHandlerPanicked, minute: 1, series: {skiff_handler_panics_total: 0 1}}
   - {fires: SkiffHandlerPanicked, minute: 1, series: {skiff_broker_handler_panics_total: 0 1}}
   - {fires: SkiffBalancerStuck, quiet: 14, minute: 15, series: {skiff_balancer_problems: 1}}
+  - {fires: SkiffMirrorHasProblems, quiet: 4, minute: 5, series: {'skiff_mirror_problems{mirror="old"}': 1}}
   - {fires: SkiffUncleanElection, minute: 1, series: {kafka_controller_controllerstats_uncleanleaderelections_total: 0 1}}
   - {fires: SkiffManyFailedLogins, quiet: 10, minute: 15, series: {'skiff_listener_authentication_failures_total{listener="SASL"}': 0+120x15}}
   - {fires: SkiffCertificateExpiresSoon, quiet: 59, minute: 60, series: {'skiff_tls_certificate_expiry_timestamp_seconds{listener="SASL"}': 2505600}}
