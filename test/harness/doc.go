@@ -4,8 +4,8 @@
 // free ports. Its processes are stopped when the test ends, and on Linux also if the test process dies. The same
 // holds for its network namespaces and its [Disk]s.
 //
-// [StartProcess] starts any other process that runs in the background. [ReadBlocks] and [Shell] run the commands of a
-// document.
+// [StartKafka] starts Apache Kafka, and [StartProcess] any other process that runs in the background. [ReadBlocks] and
+// [Shell] run the commands of a document.
 //
 // A failed test keeps its directory and prints the path. SKIFF_KEEP=1 keeps the directories of all tests.
 package harness

@@ -75,8 +75,9 @@ func TestExportOfApacheKafkaAppliesToSkiff(t *testing.T) {
 	if *kafkaJars == "" {
 		t.Skip("run `make long SUITE=kafka-export`")
 	}
-	kafka := harness.StartKafka(t, *kafkaJars, "super.users=User:ANONYMOUS",
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+	kafka := harness.StartKafka(t, harness.KafkaOptions{Jars: *kafkaJars, Set: []string{
+		"super.users=User:ANONYMOUS", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+	}}).Servers[0]
 	fillKafka(t, kafka)
 	c := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1})
 	both := []string{

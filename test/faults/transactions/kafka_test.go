@@ -25,8 +25,9 @@ func TestCheckerFindsTheTornTransactionOfApacheKafka(t *testing.T) {
 	if *kafkaLibs == "" {
 		t.Skip("run `make long SUITE=torn-kafka`")
 	}
-	broker := harness.StartKafka(t, *kafkaLibs, "log.cleaner.backoff.ms=500",
-		"transaction.abort.timed.out.transaction.cleanup.interval.ms=500")
+	broker := harness.StartKafka(t, harness.KafkaOptions{Jars: *kafkaLibs, Set: []string{
+		"log.cleaner.backoff.ms=500", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500",
+	}}).Servers[0]
 	tv1, tv2 := TV1, TV2
 	for _, c := range []struct {
 		name     string
