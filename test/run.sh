@@ -145,6 +145,16 @@ suite() {
 		export SKIFF_TEST_CLIENTS
 		verbose 60m "${RUN:-.}" ./test/compat/programs -slow
 		;;
+	long/mirror) ## mirror Apache Kafka with KRaft and with ZooKeeper, and move applications under load (RUN; needs pip, kcat, a JDK and mvn)
+		SKIFF_TEST_CLIENTS=$(make --no-print-directory clients)
+		export SKIFF_TEST_CLIENTS
+		mirror_jars kraft zookeeper
+		verbose 60m "${RUN:-.}" ./test/compat/mirror -jars "$JARS"
+		;;
+	long/mirror-bench) ## compare a mirror with MirrorMaker 2, on MB=4000 of records and for TURN=20s (needs Linux, java 17 and mvn)
+		mirror_jars kraft mirrormaker
+		TAGS= verbose 60m TestBenchmarkBesideMirrorMaker ./test/compat/mirror -jars "$JARS" -mb "${MB:-4000}" -turn "${TURN:-20s}"
+		;;
 	long/registry) ## write and read Avro with the schema registry Karapace (needs pip and KARAPACE=docker, podman, or a Python that has it)
 		verbose 20m TestTheExampleOfTheSchemaRegistryPage ./test/compat/programs -karapace "${KARAPACE:-docker}"
 		;;
@@ -259,6 +269,16 @@ compare_brokers() {
 	echo "the results go to $out; OUT=$out continues this run"
 	test/bench/cubic.sh bin/bench/load -suite "$1" -skiff bin/bench/skiff -before "${BEFORE:-}" -systems "$systems" -kafka "$jars" -loads "${LOADS:-}" \
 		-out "$out" -page="${PAGE:-0}" ${ROUNDS:+-rounds "$ROUNDS"} ${TURN:+-turn "$TURN"} ${WARM:+-warm "$WARM"} "${args[@]:1}"
+}
+
+# mirror_jars NAME... downloads the jars of test/compat/mirror/testdata/NAME into $JARS/NAME, unless JARS is set.
+mirror_jars() {
+	[[ -z ${JARS:-} ]] || return 0
+	JARS=$PWD/bin/mirror-jars
+	for name; do
+		rm -rf "${JARS:?}/$name"
+		mvn -q -B -f "test/compat/mirror/testdata/$name/pom.xml" dependency:copy-dependencies -DoutputDirectory="$JARS/$name"
+	done
 }
 
 # report_file prints the absolute path of OUT, because a test runs in the directory of its package.

@@ -174,6 +174,7 @@ var layers = []string{
 	"test/e2e/security",
 	"test/deploy/monitoring",
 	"test/compat/programs",
+	"test/compat/mirror",
 	"test/e2e/console",
 	"test/deploy/helm",
 	"test/deploy/kubernetes",
