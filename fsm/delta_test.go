@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-// TestDeltaShows folds one record of each kind and finds it in the delta. LineageStarted is never in an entry.
-func TestDeltaShows(t *testing.T) {
+// deltaChecks returns, for each kind of record, a function that finds it in a delta.
+func deltaChecks() map[string]func(*Delta) bool {
 	topics := func(d *Delta) bool { return len(d.Topics) > 0 }
 	brokers := func(d *Delta) bool { return len(d.Brokers) > 0 }
-	shown := map[string]func(*Delta) bool{
+	return map[string]func(*Delta) bool{
 		"PartitionChange": topics, "Partition": topics, "Topic": topics, "RemoveTopic": topics,
 		"RegisterBroker": brokers, "UnregisterBroker": brokers, "BrokerRegistrationChange": brokers,
 		"Config":               func(d *Delta) bool { return len(d.Configs) > 0 },
@@ -19,9 +19,6 @@ func TestDeltaShows(t *testing.T) {
 		"ControllerRegistered": func(d *Delta) bool { return len(d.Controllers) > 0 },
 		"QuorumVoter":          func(d *Delta) bool { return len(d.Voters) > 0 },
 		"BalanceMark":          func(d *Delta) bool { return len(d.Marks) > 0 },
-		"Mirror":               func(d *Delta) bool { return len(d.Mirrors) > 0 },
-		"RemoveMirror":         func(d *Delta) bool { return len(d.Mirrors) > 0 },
-		"TopicMirror":          func(d *Delta) bool { return len(d.TopicMirrors) > 0 },
 		"LineageStarted":       nil,
 		"LineageConfirmed":     func(d *Delta) bool { return d.Confirmed },
 		"RecoveryElected":      func(d *Delta) bool { return len(d.Recoveries) > 0 },
@@ -38,7 +35,16 @@ func TestDeltaShows(t *testing.T) {
 		"DeniedCertificate":         func(d *Delta) bool { return len(d.Security.Denials) > 0 },
 		"RemoveDeniedCertificate":   func(d *Delta) bool { return len(d.Security.Denials) > 0 },
 		"RemoveDelegationToken":     func(d *Delta) bool { return len(d.Security.Tokens) > 0 },
+
+		"Mirror":       func(d *Delta) bool { return len(d.Mirrors) > 0 },
+		"RemoveMirror": func(d *Delta) bool { return len(d.Mirrors) > 0 },
+		"TopicMirror":  func(d *Delta) bool { return len(d.TopicMirrors) > 0 },
 	}
+}
+
+// TestDeltaShows folds one record of each kind and finds it in the delta. LineageStarted is never in an entry.
+func TestDeltaShows(t *testing.T) {
+	shown := deltaChecks()
 	for number := range recordKinds.Fields().Len() {
 		kind := string(recordKinds.Fields().Get(number).Message().Name())
 		show, known := shown[kind]

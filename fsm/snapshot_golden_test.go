@@ -57,8 +57,7 @@ func fullImage(tb reporter) *Image {
 		&metadatav1.Record{
 			Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: "transaction.version", Level: 1}},
 		},
-		answeredRecord(1),
-		answeredRecord(2),
+		answeredRecord(1), answeredRecord(2),
 		quotaRecord("producer_byte_rate", 1024, QuotaEntity{User: QuotaPart{Given: true, Name: "ann"}}),
 		quotaRecord("consumer_byte_rate", 0.5,
 			QuotaEntity{User: QuotaPart{Given: true, Default: true}, ClientID: QuotaPart{Given: true, Name: "app"}}),

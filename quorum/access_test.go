@@ -164,11 +164,12 @@ func TestACLsApplyOnTheQuorumPort(t *testing.T) {
 					for name := range strings.FieldsSeq("CreateMirror AlterMirror DeleteMirror PromoteTopics") {
 						q.wantAccess(allowed, alice, name, "")
 					}
+					q.wantAccess(false, alice, "FollowTopics", "") // it needs a broker's right, ClusterAction
 				}
 			}
 		}
 		q.allow("alice", authorizer.All, authorizer.Cluster())
-		for name := range strings.FieldsSeq("SaveSnapshot Entries Prepare RegisterController PrepareRecovery FollowTopics") {
+		for name := range strings.FieldsSeq("SaveSnapshot Entries Prepare RegisterController PrepareRecovery") {
 			q.wantAccess(false, alice, name, "")
 		}
 	})

@@ -22,10 +22,9 @@ func setDefault(key, value string) *controllerv1.AlterConfigsRequest {
 	}}
 }
 
-// Every admin RPC must be refused unless it is explicitly allowed here (I22). A new RPC fails the test until it is
-// added.
-func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
-	requests := map[string]func(*fsm.Image, *Env) *Refusal{
+// adminRequests has a request for each RPC, except those of securityRequests.
+func adminRequests() map[string]func(*fsm.Image, *Env) *Refusal {
+	return map[string]func(*fsm.Image, *Env) *Refusal{
 		"CreateTopics":     refusedWhile(CreateTopics, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "t", NumPartitions: 1, ReplicationFactor: 1}}}),
 		"DeleteTopics":     refusedWhile(DeleteTopics, &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: "t"}}}),
 		"ElectLeaders":     refusedWhile(ElectLeaders, &controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN}),
@@ -59,6 +58,12 @@ func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 		"PromoteTopics": refusedWhile(PromoteTopics, &controllerv1.PromoteTopicsRequest{}),
 		"FollowTopics":  refusedWhile(FollowTopics, &controllerv1.FollowTopicsRequest{}),
 	}
+}
+
+// Every admin RPC must be refused unless it is explicitly allowed here (I22). A new RPC fails the test until it is
+// added.
+func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
+	requests := adminRequests()
 	maps.Copy(requests, securityRequests())
 	goesOn := map[string]bool{
 		"ConfirmLineage": true, "ListAwaiting": true, "ElectAwaiting": true, "ListStrays": true, "Diagnose": true, "DescribeBalance": true,

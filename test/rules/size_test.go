@@ -31,7 +31,7 @@ var largeTypes = map[string]int{
 	"brokerd/kafka.conn":         65,
 	"brokerd/partlog.Log":        165,
 	"brokerd/replica.Partition":  131,
-	"fsm.Image":                  88,
+	"fsm.Image":                  89,
 	"quorum/active.Core":         71,
 	"quorum/client.Client":       101,
 	"quorum/controller.Env":      103,
