@@ -38,7 +38,9 @@ func TestAFirstCopyThatFillsADiskRefusesNoProducer(t *testing.T) {
 	for i := range records {
 		records[i] = &kgo.Record{Topic: "large", Value: value}
 	}
-	c.must(old.client(kgo.RecordPartitioner(kgo.RoundRobinPartitioner())).ProduceSync(t.Context(), records...).FirstErr())
+	writer := old.client(kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
+	c.must(writer.ProduceSync(t.Context(), records...).FirstErr())
 	_, err := c.Skiff("mirror", "create", "old", "--topics", "large", "--force", "--source-config", file)
 	c.must(err)
 	harness.Eventually(t, patience, "the mirror waits for space", func() error {

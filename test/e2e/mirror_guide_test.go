@@ -12,6 +12,43 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
+// guideRun runs the code blocks of a guide in order. Each method wants a text in the output.
+type guideRun struct {
+	t       *testing.T
+	shell   *harness.Shell
+	address string
+	blocks  []string
+}
+
+func (g *guideRun) try(script, want string) error {
+	ctx, cancel := context.WithTimeout(g.t.Context(), patience)
+	defer cancel()
+	out, _, err := g.shell.Run(ctx, strings.ReplaceAll(script, "old:9092", g.address))
+	if err != nil || !strings.Contains(out, want) {
+		return errors.Join(err, fmt.Errorf("%s\nwant %q, got:\n%s", script, want, out))
+	}
+	return nil
+}
+
+func (g *guideRun) run(script, want string) {
+	g.t.Helper()
+	if err := g.try(script, want); err != nil {
+		g.t.Fatal(err)
+	}
+}
+
+func (g *guideRun) await(script, want string) {
+	g.t.Helper()
+	harness.Eventually(g.t, patience, script, func() error { return g.try(script, want) })
+}
+
+// follow runs the next block.
+func (g *guideRun) follow(want string) {
+	g.t.Helper()
+	g.run(g.blocks[0], want)
+	g.blocks = g.blocks[1:]
+}
+
 // The commands of the guide run as written, with Skiff as the source. test/compat/mirror moves from a real Kafka.
 func TestTheGuideMovesAnApplicationInAndBack(t *testing.T) {
 	t.Parallel()
@@ -28,39 +65,16 @@ func TestTheGuideMovesAnApplicationInAndBack(t *testing.T) {
 	shell := harness.NewShell(t, dir)
 	shell.Export("SKIFF_DATA=" + c.Dir())
 	shell.Define("there", fmt.Sprintf(`SKIFF_DATA=%q skiff "$@"`, old.Dir()))
-	try := func(script, want string) error {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		defer cancel()
-		out, _, err := shell.Run(ctx, strings.ReplaceAll(script, "old:9092", address))
-		if err != nil || !strings.Contains(out, want) {
-			return errors.Join(err, fmt.Errorf("%s\nwant %q, got:\n%s", script, want, out))
-		}
-		return nil
-	}
-	run := func(script, want string) {
-		t.Helper()
-		if err := try(script, want); err != nil {
-			t.Fatal(err)
-		}
-	}
-	await := func(script, want string) {
-		t.Helper()
-		harness.Eventually(t, patience, script, func() error { return try(script, want) })
-	}
-	var blocks []string
+	g := &guideRun{t: t, shell: shell, address: address}
 	for _, b := range harness.ReadBlocks(t, "../../docs/operate/mirroring.md") {
 		if b.Language == "sh" {
-			blocks = append(blocks, b.Text)
+			g.blocks = append(g.blocks, b.Text)
 		}
 	}
-	follow := func(want string) {
-		t.Helper()
-		run(blocks[0], want)
-		blocks = blocks[1:]
-	}
+	run, await, follow := g.run, g.await, g.follow
 
 	run(`there topic create invoices billing-store other --partitions 1; seq 5512 | there topic produce invoices
-		there group reset billing invoices --to-offset 5000 --create; there quota set --user billing producer_byte_rate=1000000`, "")
+		there group reset billing invoices --to-offset 5000 --create; there quota set user billing producer_byte_rate=1000000`, "")
 	follow("3 topics")
 	shell.Export("SKIFF_SOURCE_CONFIG=old.properties")
 	follow("")
@@ -78,7 +92,7 @@ func TestTheGuideMovesAnApplicationInAndBack(t *testing.T) {
 	old.Stop()
 	follow("promoted 1 topic")
 	run("echo 4 | skiff topic produce later; diff <(seq 4) <(skiff topic consume later)", "")
-	if len(blocks) > 0 {
-		t.Errorf("the test does not run %q", blocks)
+	if len(g.blocks) > 0 {
+		t.Errorf("the test does not run %q", g.blocks)
 	}
 }
