@@ -58,7 +58,7 @@ type Manager struct {
 	cfg   Config
 	image atomic.Pointer[fsm.Image]
 	// life ends with Close, and running has the goroutine of each mirror.
-	life    context.Context
+	life    context.Context //nolint:containedctx // it lives as long as the manager
 	end     context.CancelFunc
 	running sync.WaitGroup
 

@@ -296,6 +296,8 @@ func (s *Source) checkSecurity(ctx context.Context, c *Check) {
 		if code != kerr.DelegationTokenAuthDisabled.Code && code != kerr.DelegationTokenRequestNotAllowed.Code {
 			c.count(n, "delegation token", "create new ones here", kerr.ErrorForCode(code))
 		}
+	} else {
+		c.count(0, "delegation token", "create new ones here", err)
 	}
 	req := &kmsg.ListConfigResourcesRequest{Version: 1, ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeGroupConfig)}}
 	answer, _ = s.Request(ctx, anyBroker, req) // a source before Kafka 4.0 has no group configs

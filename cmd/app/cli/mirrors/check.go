@@ -31,8 +31,8 @@ The exit code is 10 if something blocks the move.`,
 			ctx, cancel := t.WithTimeout(cmd)
 			defer cancel()
 			src, err := t.openSource(ctx)
-			defer src.Close()
 			if err == nil {
+				defer src.Close()
 				return t.printCheck(cmd, src.Check(cmd.Context(), selector))
 			} else if t.sourceConfig == "" {
 				return err

@@ -7,7 +7,6 @@ import (
 	"math"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -115,7 +114,7 @@ Each broker needs the file NAME.properties in its mirror.config.dir, with the sa
 			if s.topics.text == "" {
 				return exit.Usage("pass --topics '.*' to copy all topics", "missing --topics")
 			}
-			t.defaultTimeout(cmd, time.Minute)
+			t.defaultTimeout(cmd)
 			return t.withCluster(cmd, true, func(ctx context.Context, c *inspect.Cluster, src *migrate.Source) error {
 				return t.create(ctx, cmd, &s, &migrate.Mirror{Cluster: c, Source: src, Mirror: fsm.Mirror{
 					Name: args[0], SourceClusterID: src.ClusterID, Topics: s.topics.text, ExcludeTopics: s.excluded.text,

@@ -33,10 +33,10 @@ func Command() *cobra.Command {
 	return cmd
 }
 
-// defaultTimeout replaces the default of --timeout.
-func (t *tool) defaultTimeout(cmd *cobra.Command, d time.Duration) {
+// defaultTimeout makes a minute the default of --timeout.
+func (t *tool) defaultTimeout(cmd *cobra.Command) {
 	if !cmd.Flags().Changed("timeout") {
-		t.Timeout = d
+		t.Timeout = time.Minute
 	}
 }
 
@@ -80,8 +80,8 @@ func (t *tool) withMirror(
 ) error {
 	return t.withCluster(cmd, needSource, func(ctx context.Context, c *inspect.Cluster, src *migrate.Source) error {
 		m, err := migrate.Open(ctx, c, name, src)
-		defer m.Close()
 		if err == nil {
+			defer m.Close()
 			err = do(ctx, m)
 		}
 		session.PrintWarnings(t.Stderr, m.Warnings)

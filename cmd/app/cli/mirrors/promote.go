@@ -42,7 +42,7 @@ offset and time of each partition.`,
 			if len(args) < 2 {
 				return exit.Usage("add topic names, or '.*' for all topics", "missing the topics to promote")
 			}
-			t.defaultTimeout(cmd, time.Minute)
+			t.defaultTimeout(cmd)
 			return t.withMirror(cmd, args[0], !sourceLost, func(_ context.Context, m *migrate.Mirror) error {
 				progress, shown := output.ProgressOf(cmd.ErrOrStderr()), time.Now()
 				o.Patterns, o.Context = args[1:], session.RequestContext("PromoteTopics")
@@ -101,7 +101,7 @@ A promoted topic is compared up to the source's end. A compacted topic must have
 for each key. --timeout (60s) limits each request, and not the command.`,
 		Example: "  skiff mirror verify old --source-config old.properties\n  skiff mirror verify old 'billing-.*' --since 1h",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			t.defaultTimeout(cmd, time.Minute)
+			t.defaultTimeout(cmd)
 			var from time.Time
 			if since > 0 {
 				from = time.Now().Add(-since)

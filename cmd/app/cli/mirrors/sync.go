@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -52,7 +51,7 @@ on one topic to User:* is taken for a fence, and is left out.`,
 }
 
 func (t *tool) syncGroups(cmd *cobra.Command, groups []string, o migrate.SyncOptions) error {
-	t.defaultTimeout(cmd, time.Minute)
+	t.defaultTimeout(cmd)
 	return t.withMirror(cmd, cmd.Flags().Arg(0), true, func(ctx context.Context, m *migrate.Mirror) error {
 		offsets, err := m.SyncGroups(ctx, groups, o)
 		if err != nil {
