@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/mirror/committed"
@@ -72,14 +73,17 @@ func (p *partition) check(
 }
 
 // resume sets the position after a check. It reports the records that the source has deleted before they were copied,
-// because a consumer here skips them without an error.
+// because a consumer here skips them without an error. In a repartition topic it only counts them: Kafka Streams
+// deletes what it has processed, often within a second.
 func (p *partition) resume(start, end int64, now time.Time) {
 	p.position, p.sourceStart, p.fetchedAt = max(p.known.End, start), start, now
 	p.update(func(s *progress) {
 		if from := max(p.known.End, p.skippedTo); start > from && (!s.measuredAt.IsZero() || p.known.End > 0) {
 			s.skippedRecords += start - from
-			s.skipped = problem{cause: causeSkipped, topic: p.record.Topic, since: now,
-				detail: fmt.Sprintf("the source deleted the offsets %d to %d before they were copied", from, start-1)}
+			if !strings.HasSuffix(p.record.Topic, "-repartition") {
+				s.skipped = problem{cause: causeSkipped, topic: p.record.Topic, since: now,
+					detail: fmt.Sprintf("the source deleted the offsets %d to %d before they were copied", from, start-1)}
+			}
 		}
 		if s.problem.cause != causeBadBatch { // only a fetch shows whether that batch is still there
 			s.problem = problem{}

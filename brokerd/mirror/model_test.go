@@ -26,9 +26,6 @@ type modelSource struct {
 	first   int64 // the offset of the first batch ever
 	batches []*modelBatch
 	clock   int64
-	// lostMarker is true once an election has lost a marker. The transaction may then end otherwise than the mirror has
-	// seen, and its records may be too far back for the check.
-	lostMarker bool
 }
 
 // modelBatch is a batch as it was written. stored is what compaction has left of it.
@@ -37,6 +34,8 @@ type modelBatch struct {
 	records []recordbatch.Record
 	commit  bool
 	stored  []byte
+	// wasCommitted and wasAborted are the outcomes of its transaction whose markers an election has lost.
+	wasCommitted, wasAborted bool
 }
 
 func (s *modelSource) end() int64 {
@@ -176,9 +175,25 @@ func (s *modelSource) electUncleanly() {
 		if n > 1 && s.batches[n-2].BaseOffset >= s.start && !slices.ContainsFunc(s.batches[n-2:], func(b *modelBatch) bool {
 			return int64(len(b.stored)) != b.Size()
 		}) {
-			s.batches, s.lostMarker = s.batches[:n-1], s.lostMarker || s.batches[n-1].IsControl()
+			for i, b := range s.batches {
+				if m := s.marker(i); b.IsTransactional() && m == s.batches[n-1] {
+					b.wasCommitted, b.wasAborted = b.wasCommitted || m.commit, b.wasAborted || !m.commit
+				}
+			}
+			s.batches = s.batches[:n-1]
 		}
 	}
+}
+
+// overturned returns the records whose transaction had ended with the given outcome, before an election lost the
+// marker, and has now ended with the other one. A mirror that has seen the first outcome keeps it.
+func (s *modelSource) overturned(commit bool) (all []recordbatch.Record) {
+	for i, b := range s.batches {
+		if m := s.marker(i); m != nil && m.commit != commit && (commit && b.wasCommitted || !commit && b.wasAborted) {
+			all = append(all, b.records...)
+		}
+	}
+	return all
 }
 
 func must[T any](value T, err error) func(*testing.T) T {

@@ -98,6 +98,16 @@ func TestAPartitionWaitsForItsReplicas(t *testing.T) {
 	}
 }
 
+func TestSkippedRecordsAreAProblemUnlessStreamsHasPurgedThem(t *testing.T) {
+	for topic, want := range map[string]bool{"orders": true, "count-words-repartition": false} {
+		p := &partition{record: fsm.TopicMirror{Topic: topic}, known: replica.MirrorState{End: 10}}
+		p.resume(25, 30, time.UnixMilli(1))
+		if s := p.shared; s.skippedRecords != 15 || (s.skipped.cause == causeSkipped) != want {
+			t.Errorf("%s has skipped %d records, with the problem %+v", topic, s.skippedRecords, s.skipped)
+		}
+	}
+}
+
 // A changelog gets a marker for each commit, so compaction must not keep them.
 func TestCompactionRemovesMirroredMarkers(t *testing.T) {
 	s := newSimulation(t, 3, map[string]int{})
@@ -238,7 +248,7 @@ func (s *simulation) step() {
 	}
 	if err != nil {
 		s.checked = false
-		if p.fail(err, false, s.now); problemOf(err).stops() && !s.diverged() && p.diverged == nil && !src.lostMarker {
+		if p.fail(err, false, s.now); problemOf(err).stops() && !s.diverged() && p.diverged == nil && !s.keptAnOutcome() {
 			s.t.Fatalf("the partition stops without a reason: %v", err)
 		}
 	}
@@ -284,6 +294,15 @@ func (s *simulation) diverged() bool {
 	return s.log.EndOffset() > s.source.end() || len(local) > 0 && !has(written, local[len(local)-1])
 }
 
+// keptAnOutcome reports whether the log differs from the source in a transaction that the source has overturned.
+func (s *simulation) keptAnOutcome() bool {
+	local := s.records(false)
+	return slices.ContainsFunc(s.source.overturned(true), func(r recordbatch.Record) bool { return has(local, r) }) ||
+		slices.ContainsFunc(s.source.overturned(false), func(r recordbatch.Record) bool {
+			return r.Offset < s.log.EndOffset() && !has(local, r)
+		})
+}
+
 // finish lets the mirror catch up, and compares both sides (M1, M5).
 func (s *simulation) finish() {
 	s.source.endTransaction(0, true)
@@ -303,14 +322,14 @@ func (s *simulation) finish() {
 	s.seen["caught up"]++
 	local, decided := s.records(false), s.source.decided(false)
 	for _, r := range local {
-		if !has(decided, r) && !s.source.lostMarker {
+		if !has(decided, r) && !has(s.source.overturned(true), r) {
 			s.t.Fatalf("breaks I36: the record at offset %d is not committed on the source", r.Offset)
 		}
 	}
 	for i, r := range decided {
 		superseded := s.compacted &&
 			slices.ContainsFunc(decided[i+1:], func(o recordbatch.Record) bool { return bytes.Equal(o.Key, r.Key) })
-		if r.Offset >= s.source.start && !superseded && !has(local, r) && !s.source.lostMarker {
+		if r.Offset >= s.source.start && !superseded && !has(local, r) && !has(s.source.overturned(false), r) {
 			s.t.Fatalf("the record at offset %d is missing", r.Offset)
 		}
 	}
