@@ -168,6 +168,17 @@ var exporterTargets = []target{
 	{`sum by (topic) (kafka_topic_partitions{topic=~"$topic"})`, "{{topic}}"},
 }
 
+// createMirrorWithoutFile creates a mirror that the brokers cannot start. Only a mirror has the metrics of mirrors.
+func createMirrorWithoutFile(t *testing.T, c *harness.Cluster) {
+	source := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1})
+	file := filepath.Join(t.TempDir(), "old.properties")
+	must(t, os.WriteFile(file, []byte("bootstrap.servers="+source.BootstrapServers()[0]), 0o600))
+	_, err := c.Skiff("mirror", "create", "old", "--topics", ".*", "--source-config", file)
+	if err == nil || !strings.Contains(err.Error(), "mirror.config.dir") {
+		t.Fatalf("want an error that names mirror.config.dir, got %v", err)
+	}
+}
+
 // The cluster has TLS and ACLs, and its brokers have no right on topics.
 func TestPrometheusScrapesACluster(t *testing.T) {
 	needProgram(t, "prometheus")
@@ -193,6 +204,10 @@ func TestPrometheusScrapesACluster(t *testing.T) {
 		}
 	})
 	t.Run("every alert has its metrics and labels", func(t *testing.T) {
+		createMirrorWithoutFile(t, c)
+		harness.Eventually(t, patience, "the mirror's problem", func() error {
+			return s.wantData("skiff_mirror_problems > 0", "mirror")
+		})
 		for _, r := range readRules(t) {
 			harness.Eventually(t, patience, r.Alert, func() error { return s.checkAlert(r) })
 		}
