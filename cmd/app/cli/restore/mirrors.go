@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -29,7 +30,7 @@ func pausedMirrors(img *fsm.Image) (lines []string) {
 		}
 		if m.Paused {
 			lines = append(lines, fmt.Sprintf("mirror %s is paused, because the metadata may be older than a promotion; it keeps %s read-only (%s); once confirmed, %s",
-				m.Name, human.Count(len(names), "topic"), list, inspect.ResumeMirror(m.Name).Fix))
+				m.Name, human.Count(len(names), "topic"), cmp.Or(list, "none"), inspect.ResumeMirror(m.Name).Fix))
 		}
 	}
 	return lines
