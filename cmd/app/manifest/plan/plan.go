@@ -151,9 +151,9 @@ type Refusal struct {
 type Options struct {
 	// Prune removes the unlisted ACLs, quotas and configs in the manifest's scopes.
 	Prune bool
-	// Spare has ACLs that Prune keeps. With SpareOwn it also keeps the caller's, instead of failing.
-	Spare    map[fsm.ACL]bool
-	SpareOwn bool
+	// Spare has ACLs that Prune keeps. It also keeps all those of SparedPrincipals.
+	Spare            map[fsm.ACL]bool
+	SparedPrincipals []string
 	// SetPasswords also sets the passwords of existing users.
 	SetPasswords bool
 	// Lenient turns a difference that cannot be removed from an error into [Plan.Skipped].

@@ -32,7 +32,7 @@ func (b *builder) acls() {
 		}
 	}
 	for a := range b.have.ACLs {
-		spared := b.Spare[a] || b.SpareOwn && b.Caller != nil && slices.Contains(b.Caller.Principals, a.Principal)
+		spared := b.Spare[a] || slices.Contains(b.SparedPrincipals, a.Principal)
 		switch {
 		case b.want.ACLs[a]:
 		case !spared && b.prunes(a):

@@ -184,10 +184,15 @@ func (r *Remote) caller() *plan.Caller {
 	if r.unrestricted {
 		return nil
 	}
+	return r.callerAt(r.Cluster.HasQuorum())
+}
+
+// callerAt returns the caller as the quorum sees it, or else as the brokers do.
+func (r *Remote) callerAt(quorum bool) *plan.Caller {
 	credentials := r.Cluster.Config().Credentials
 	c, store := &plan.Caller{ClusterAction: r.rights.cluster.Has(authorizer.ClusterAction)}, credentials.BrokerTLS
 	switch {
-	case r.Cluster.HasQuorum():
+	case quorum:
 		store = credentials.QuorumTLS
 	case credentials.User != "":
 		c.Principals, c.Certain = []string{principal.User(credentials.User).String()}, true

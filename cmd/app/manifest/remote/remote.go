@@ -5,9 +5,11 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -96,7 +98,7 @@ type Options struct {
 	Prune, SetPasswords bool
 	// Check only compares, and finds the authors of the differences. It needs no right to change anything.
 	Check bool
-	// Spare and SpareOwn are those of [plan.Options].
+	// Spare has ACLs that Prune keeps. With SpareOwn it also keeps the caller's, instead of failing.
 	Spare    map[fsm.ACL]bool
 	SpareOwn bool
 }
@@ -113,7 +115,10 @@ func (r *Remote) Plan(ctx context.Context, m *manifest.Manifest, o Options) (*pl
 	}
 	options := plan.Options{
 		Prune: o.Prune, SetPasswords: o.SetPasswords, Lenient: o.Check || m.OnlyUndo,
-		Refused: map[plan.StepID]plan.Refusal{}, Defaults: r.defaults(ctx), Spare: o.Spare, SpareOwn: o.SpareOwn,
+		Refused: map[plan.StepID]plan.Refusal{}, Defaults: r.defaults(ctx), Spare: o.Spare,
+	}
+	if o.SpareOwn { // the caller may be a super user of the quorum, and need ACLs under another name at the brokers
+		options.SparedPrincipals = slices.Concat(r.callerAt(false).Principals, cmp.Or(r.caller(), &plan.Caller{}).Principals)
 	}
 	var p *plan.Plan
 	var err error
