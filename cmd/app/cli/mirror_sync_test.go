@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/fsm"
@@ -31,13 +33,35 @@ func (s *sites) wantOffset(want int64) {
 	}
 }
 
+// commitInTransaction leaves the offset 0 of group g undecided on the source. The result commits it.
+func (s *sites) commitInTransaction(topic string) (commit func()) {
+	ctx, cl := s.t.Context(), s.from.Client(kgo.TransactionalID("offsets"))
+	t, _ := s.from.Image().TopicByName(topic)
+	id, epoch, err := cl.ProducerID(ctx)
+	s.must(err)
+	resp, err := (&kmsg.TxnOffsetCommitRequest{
+		TransactionalID: "offsets", Group: "g", ProducerID: id, ProducerEpoch: epoch, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{
+			{Topic: topic, TopicID: t.ID(), Partitions: make([]kmsg.TxnOffsetCommitRequestTopicPartition, 1)},
+		},
+	}).RequestWith(ctx, cl)
+	s.must(err)
+	s.must(kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+	return func() {
+		end := &kmsg.EndTxnRequest{TransactionalID: "offsets", ProducerID: id, ProducerEpoch: epoch, Commit: true}
+		_, err := end.RequestWith(ctx, cl)
+		s.must(err)
+	}
+}
+
 func TestMirrorSyncCommitsOnlyFinalOffsets(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSites(t, access.Settings{}, 1)
+		s := newSites(t, access.Settings{Enabled: true, AllowIfNoACL: true}, 1)
 		s.from.CreateTopic("t", 1, 1, nil)
+		s.from.CreateTopic("u", 1, 1, nil)
 		fillTopic(t, s.from, "t", 10)
-		s.mirror("create old --topics t --groups none", exit.CodeOK)
+		s.mirror("create old --topics t|u --groups none", exit.CodeOK)
 		s.mirror("sync old --group g", exit.CodeFailed, `the source has no group "g"`)
 		if _, created := s.from.Image().TopicByName(fsm.OffsetsTopic); created {
 			t.Error("the command has created a topic on the source")
@@ -58,6 +82,14 @@ func TestMirrorSyncCommitsOnlyFinalOffsets(t *testing.T) {
 		s.mirror("sync old --group g --force", exit.CodeOK)
 		s.wantOffset(4)
 
+		// A request for all offsets lists neither a first one that is undecided, nor a topic that is hidden.
+		commit := s.commitInTransaction("u")
+		s.mirror("sync old --group g --timeout 1s", exit.CodeFailed, "the offset of group g for u-0 is not final")
+		commit()
+		s.mirror("sync old --group g", exit.CodeOK, "g u 0 - 0")
+		s.on(s.from, "acl add --allow-principal User:other --operation read --topic u")
+		s.mirror("sync old --group g", exit.CodeOK, "warning: the source hides the offsets of group g in topic u")
+
 		s.mirror("alter old --paused", exit.CodeOK)
 		s.to.AwaitSame()
 		fillTopic(t, s.from, "t", 2)
@@ -66,24 +98,33 @@ func TestMirrorSyncCommitsOnlyFinalOffsets(t *testing.T) {
 		s.mirror("alter old --paused=false", exit.CodeOK)
 		s.mirror("sync old --group g", exit.CodeOK, "g t 0 4 12")
 
-		// After the promotion the group passes an aborted transaction there. Its offsets hold other records here.
-		topic, _ := s.to.Image().TopicByName("t")
-		_, err := s.to.Controller().PromoteTopics(t.Context(), &controllerv1.PromoteTopicsRequest{
-			Mirror: "old", Topics: []*controllerv1.KnownTopic{{Name: "t", TopicId: topic.ID().Bytes()}},
-		})
-		s.must(err)
-		s.to.AwaitSame()
-		fillTopic(t, s.to, "t", 3)
-		aborted := s.from.Client(kgo.TransactionalID("tx"))
-		s.must(aborted.BeginTransaction())
-		s.must(aborted.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
-		s.must(aborted.EndTransaction(t.Context(), kgo.TryAbort))
-		time.Sleep(time.Second)
-		s.commit(s.from, 14)
-		s.mirror("sync old --group g", exit.CodeOK, "g t 0 12 12")
-		fillTopic(t, s.from, "t", 1)
-		s.mirror("sync old --group g", exit.CodeFailed, "t-0 has new records on the source up to offset 14")
+		s.syncAfterThePromotion()
 	})
+}
+
+// After the promotion the group passes an aborted transaction there. Its offsets hold other records here.
+func (s *sites) syncAfterThePromotion() {
+	t := s.t
+	topic, _ := s.to.Image().TopicByName("t")
+	_, err := s.to.Controller().PromoteTopics(t.Context(), &controllerv1.PromoteTopicsRequest{
+		Mirror: "old", Topics: []*controllerv1.KnownTopic{{Name: "t", TopicId: topic.ID().Bytes()}},
+	})
+	s.must(err)
+	s.to.AwaitSame()
+	fillTopic(t, s.to, "t", 3)
+	aborted := s.from.Client(kgo.TransactionalID("tx"))
+	s.must(aborted.BeginTransaction())
+	s.must(aborted.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+	s.must(aborted.EndTransaction(t.Context(), kgo.TryAbort))
+	time.Sleep(time.Second)
+	s.commit(s.from, 14)
+	s.mirror("sync old --group g", exit.CodeOK, "g t 0 12 12")
+	fillTopic(t, s.from, "t", 1)
+	s.mirror("sync old --group g", exit.CodeFailed, "t-0 has new records on the source up to offset 14")
+	fillTopic(t, s.from, "t", 1)
+	s.commit(s.from, 16)
+	s.on(s.from, "topic trim t --before 16 --yes")
+	s.mirror("sync old --group g", exit.CodeFailed, "t-0 starts at offset 16 on the source, but ends at 15 here")
 }
 
 func TestMirrorSyncLeavesOutFences(t *testing.T) {
@@ -94,12 +135,13 @@ func TestMirrorSyncLeavesOutFences(t *testing.T) {
 		s.on(s.from, "acl add --allow-principal User:a --operation read --topic t", fence+"t", fence+"frozen",
 			"quota set user a producer_byte_rate=1000")
 		s.on(s.to, "acl add --allow-principal User:b --operation read --topic t", fence+"frozen",
-			"quota set user b producer_byte_rate=5")
+			"quota set user b producer_byte_rate=5", "acl add --allow-principal User:ANONYMOUS --operation read --topic t")
 		s.mirror("sync --acls --quotas --dry-run", exit.CodeOK, "the plan has 2 steps", "2 unlisted objects")
 		s.mirror("sync --acls --quotas --prune", exit.CodeOK, "it has the form of a fence", "applied 4 steps")
 		s.mirror("sync --acls --quotas --prune", exit.CodeOK, "the cluster matches the source")
 		got := toolOf(s.to.Quorum).output(t, "export --kind acls,quotas")
-		if strings.Count(got, "deny") != 1 || strings.Contains(got, "User:b") || !strings.Contains(got, "1000") {
+		if strings.Count(got, "deny") != 1 || strings.Contains(got, "User:b") || !strings.Contains(got, "1000") ||
+			!strings.Contains(got, "User:ANONYMOUS") { // the caller's name at the brokers
 			t.Errorf("the cluster has\n%s", got)
 		}
 	})
@@ -118,12 +160,14 @@ func TestMirrorCheckNamesWhatBlocks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSites(t, access.Settings{Enabled: true, AllowIfNoACL: true}, 1)
-		s.on(s.from, "topic create audit", "topic create secret", "user set alice", "quota set user a producer_byte_rate=1")
+		s.on(s.from, "topic create audit --config max.message.bytes=104857601", "topic create secret", "user set alice",
+			"quota set user a producer_byte_rate=1")
 		fillTopic(t, s.from, "audit", 2)
 		open := s.from.Client(kgo.TransactionalID("tx"))
 		s.must(open.BeginTransaction())
 		s.must(open.ProduceSync(t.Context(), &kgo.Record{Topic: "audit"}).FirstErr())
-		s.mirror("check", exit.CodeOK, "source Skiff, 1 broker, 2 topics, 2 partitions, 2", "1 SCRAM user", "1 quota")
+		s.mirror("check", exit.CodeOK, "source Skiff, 1 broker, 2 topics, 2 partitions, 2", "1 SCRAM user", "1 quota",
+			"by hand max.message.bytes allows batches above 100 MiB in 1 topic (audit)")
 
 		s.must(open.ProduceSync(t.Context(),
 			&kgo.Record{Topic: "secret", Timestamp: time.Now().Add(-50 * time.Hour)}).FirstErr())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
@@ -34,6 +35,8 @@ type sites struct {
 	// file is the value of --source-config. noFile makes the brokers miss theirs.
 	file   string
 	noFile atomic.Bool
+	// replicas is the default.replication.factor that the brokers describe.
+	replicas string
 }
 
 // newSource starts only the source, with one broker.
@@ -72,10 +75,14 @@ func (s *sites) connect(cfg *brokerd.Config) {
 // newSites starts the source with these settings, and a cluster without an authorizer.
 func newSites(t *testing.T, settings access.Settings, brokers int) *sites {
 	s := newSource(t, settings)
+	s.replicas = "1"
 	s.to = brokerdtest.New(t, 1, brokers, func(cfg *brokerd.Config) {
 		s.connect(cfg)
 		cfg.TransactionsTopic.Partitions, cfg.OffsetsTopic.Partitions = 1, 1
 		cfg.Mirror.TopicsInterval, cfg.CleanInterval = 3*time.Second, time.Hour
+		cfg.Process.Configs = []kmsg.DescribeConfigsResponseResourceConfig{
+			{Name: "default.replication.factor", Value: &s.replicas, Source: kmsg.ConfigSourceStaticBrokerConfig},
+		}
 	})
 	s.tool = toolOf(s.to.Quorum)
 	s.tool.dial = s.dial(s.tool.dial)
@@ -133,7 +140,7 @@ func (s *sites) put(c *brokerdtest.Cluster, topic string, partition int32, recor
 func (s *sites) open(c *brokerdtest.Cluster, topic string) func(kgo.TransactionEndTry) {
 	cl := c.Client(kgo.TransactionalID(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	s.must(cl.BeginTransaction())
-	s.must(cl.ProduceSync(s.t.Context(), &kgo.Record{Topic: topic}).FirstErr())
+	s.must(cl.ProduceSync(s.t.Context(), &kgo.Record{Topic: topic, Key: []byte("t")}).FirstErr())
 	return func(how kgo.TransactionEndTry) {
 		if err := cl.EndTransaction(s.t.Context(), how); err != nil {
 			s.t.Error(err)
@@ -214,6 +221,9 @@ func (s *sites) createChecksFirst() {
 	s.mirror("create old --topics .*", exit.CodeFailed, "has 1 ACL for these topics, but broker 1 enforces none",
 		"exist here, so they are not copied: taken", "balance.mode=auto", "higher on the source for guarded")
 	s.on(s.to, "config set cluster balance.mode=off")
+	s.replicas = "3" // the quorum's default is 1
+	s.mirror("create old --topics .*", exit.CodeFailed, "a trial to create topic guarded fails", "replication factor 3")
+	s.replicas = "1"
 	s.on(s.from, "config set cluster min.insync.replicas=1")
 	s.noFile.Store(true)
 	s.mirror("create old --topics none --topics x --topics [a-z]+[0-9]? --exclude-topics guarded --groups none",
@@ -256,6 +266,8 @@ func (s *sites) promoteWaitsForTheSource() {
 	if err == nil || !strings.Contains(err.Error(), "busy-0 has an open transaction at offset 2") {
 		s.t.Errorf("with an open transaction: %v", err)
 	}
+	time.Sleep(5 * time.Second)
+	s.mirror("promote old busy", exit.CodeFailed, "at offset 2, and its copy is", "shows a lag below 10s")
 	s.wantMirrored("busy", true)
 	end(kgo.TryCommit)
 	time.Sleep(3 * time.Second)
@@ -325,6 +337,13 @@ func (s *sites) promoteReportsLateWrites() {
 	const late = "aborted-0 has new records on the source up to offset 4"
 	s.mirror("promote old aborted", exit.CodeUnhealthy, late)
 	s.mirror("status", exit.CodeUnhealthy, late)
+
+	// A compacted topic may lack any record. Here it has a marker at the offset of the source's last one.
+	s.topic("changes", "--config cleanup.policy=compact")
+	s.mirror("promote old changes", exit.CodeOK)
+	s.open(s.to, "changes")(kgo.TryCommit)
+	s.put(s.from, "changes", 0, "c=1", "d=1")
+	s.mirror("promote old changes", exit.CodeUnhealthy, "changes-0 has new records on the source up to offset 3")
 }
 
 func (s *sites) promoteRefusesWhatIsNotCopied() {
@@ -339,6 +358,8 @@ func (s *sites) promoteRefusesWhatIsNotCopied() {
 	s.mirror("promote old stale unseen", exit.CodeFailed, "the brokers have not created topic unseen")
 	s.put(s.from, "stale", 0, "c=1")
 	s.mirror("promote old stale", exit.CodeFailed, "the mirror is paused, and stale-0 is 1 offset behind")
+	s.mirror("verify old stale unseen taken", exit.CodeOK, "stale 1 2 0 1",
+		"not compared, because the mirror has not copied them: taken and unseen")
 	s.on(s.from, "topic alter stale --config max.message.bytes=9999")
 	s.mirror("promote old stale", exit.CodeFailed, "other configs on the source: max.message.bytes")
 	s.on(s.from, "topic alter stale --partitions 3")
@@ -423,6 +444,8 @@ func (s *sites) promoteComparesTheRecords() {
 	s.pause(false)
 	time.Sleep(3 * time.Second)
 	s.mirror("promote old forked", exit.CodeFailed, "forked-0: stopped")
+	s.on(s.from, "topic delete forked --yes")
+	s.mirror("verify old forked", exit.CodeUnhealthy, "forked-0 at offset 0: only this cluster has the record")
 	s.mirror("promote old forked --source-lost", exit.CodeOK, "forked 0 3 2 2000-01-01T00:00:00.000Z")
 }
 

@@ -62,7 +62,7 @@ var sampleColumns = map[string]string{
 	"11,12,13":                                                                 "from, to, topic:replicas, quorum_awaiting:replicas, isr, reassign_plan:copied",
 	"1fa2dea044c6":                                                             "digest",
 	"35184372088831":                                                           "metadata offset, offset, broker epoch",
-	"4294968296":                                                               "producer id, bytes, records, start, end, committed, before, after, start offset, first offset, last offset, end offset, equal records, start before, start after, deleted offsets",
+	"4294968296":                                                               "producer id, bytes, records, start, end, committed, before, after, start offset, first offset, last offset, end offset, equal records, not compared, start before, start after, deleted offsets",
 	"1023.9 GiB":                                                               "size, of",
 	"1023.9 GiB (45%)":                                                         "free",
 	"consumer":                                                                 "type, role, action, when, hold, quorum_awaiting:state, timeout, lag time, lag, pid",

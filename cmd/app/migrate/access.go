@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/mirror/source"
 	"github.com/skiffmq/skiff/cmd/app/manifest"
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -62,7 +63,7 @@ func (s *Source) Access(ctx context.Context, acls, quotas bool) (Access, error) 
 func (s *Source) readQuotas(
 	ctx context.Context, quotas map[fsm.QuotaEntity]map[string]float64,
 ) (notes []string, _ error) {
-	answer, err := s.Request(ctx, anyBroker, &kmsg.DescribeClientQuotasRequest{Version: 1})
+	answer, err := s.Request(ctx, source.AnyBroker, &kmsg.DescribeClientQuotasRequest{Version: 1})
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/mirror/committed"
+	"github.com/skiffmq/skiff/brokerd/mirror/source"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/fsm"
@@ -67,7 +68,17 @@ func (s *Source) Check(ctx context.Context, selector fsm.MirrorSelector) Check {
 	if err != nil {
 		c.add(Blocks, "cannot list the topics: %v", err)
 	}
-	var names []string
+	names := c.selectTopics(topics, selector)
+	s.checkLogs(ctx, &c, names)
+	s.checkConfigs(ctx, &c, names, s.checkBroker(ctx, &c))
+	s.checkGroups(ctx, &c)
+	s.checkSecurity(ctx, &c)
+	slices.SortStableFunc(c.Findings, func(a, b Finding) int { return cmp.Compare(a.Kind, b.Kind) })
+	return c
+}
+
+// selectTopics counts the topics that a mirror would copy, and checks their names. It returns them sorted.
+func (c *Check) selectTopics(topics map[string]source.Topic, selector fsm.MirrorSelector) (names []string) {
 	twins := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
 		if topics[name].Internal || !selector.Topic(name) {
@@ -77,17 +88,12 @@ func (s *Source) Check(ctx context.Context, selector fsm.MirrorSelector) Check {
 		if err := fsm.CheckTopicName(name); err != nil {
 			c.add(Blocks, "%v; leave it out with --exclude-topics", err)
 		} else if twin, taken := twins[normal]; taken {
-			c.add(Blocks, "the names %s and %s differ only in '.' and '_', so Skiff takes only one of them", twin, name)
+			c.add(Blocks, "the names %s and %s differ only in '.' and '_'; leave one out with --exclude-topics", twin, name)
 		}
-		twins[normal], names, c.Partitions = name, append(names, name), c.Partitions+len(topics[name].Partitions)
+		twins[normal], names = name, append(names, name)
+		c.Topics, c.Partitions = c.Topics+1, c.Partitions+len(topics[name].Partitions)
 	}
-	c.Topics = len(names)
-	s.checkLogs(ctx, &c, names)
-	s.checkConfigs(ctx, &c, names, s.checkBroker(ctx, &c))
-	s.checkGroups(ctx, &c)
-	s.checkSecurity(ctx, &c)
-	slices.SortStableFunc(c.Findings, func(a, b Finding) int { return cmp.Compare(a.Kind, b.Kind) })
-	return c
+	return names
 }
 
 func (s *Source) server(ctx context.Context) string {
@@ -181,8 +187,8 @@ func (s *Source) checkTransaction(ctx context.Context, g Log) error {
 	if first.MaxTimestamp <= 0 || age < transactionAgeMax || !sleep.For(ctx, time.Second) {
 		return nil
 	}
-	now, err := s.Describe(ctx, []string{g.Topic})
-	if later, _ := (pair{here: now}).copyOf(g); err != nil || later.Stable != g.Stable {
+	later := g
+	if err := s.refresh(ctx, &later); err != nil || later.Stable != g.Stable {
 		return err
 	}
 	return fmt.Errorf("a transaction is open whose first record is %s old, so copying would stop at offset %d",
@@ -236,7 +242,7 @@ func (s *Source) checkConfigs(ctx context.Context, c *Check, names []string, req
 		}
 	}
 	c.addAbout(Blocks, hidden, "cannot read the configs of %s; grant the login DescribeConfigs")
-	c.addAbout(Blocks, large, "max.message.bytes allows batches above 100 MiB in %s; raise socket.request.max.bytes here")
+	c.addAbout(ByHand, large, "max.message.bytes allows batches above 100 MiB in %s; raise socket.request.max.bytes here")
 	c.addAbout(Differs, tiered, "the tiered records of %s are not in the size above, and are copied to the brokers' disks")
 	for _, key := range slices.Sorted(maps.Keys(leftOut)) {
 		c.addAbout(Differs, leftOut[key], "%s is left out of %s, because Skiff lacks that key or value", key)
@@ -253,14 +259,9 @@ func (s *Source) checkGroups(ctx context.Context, c *Check) {
 	}
 	var denied []string
 	for _, id := range slices.Sorted(maps.Keys(groups)) {
-		switch g := groups[id]; g.GroupType {
-		case "share":
-			c.add(ByHand, "share group %s: Skiff has no share groups; use a consumer group, and set its offsets here", id)
+		if !c.checkGroupType(id, groups[id].GroupType) {
 			continue
-		case "streams":
-			c.add(ByHand, "streams group %s: Skiff has no streams groups; start it here with group.protocol=classic", id)
-		}
-		if found, err := s.GroupOffsets(ctx, groups[id].broker, []string{id}); err != nil {
+		} else if found, err := s.GroupOffsets(ctx, groups[id].broker, []string{id}); err != nil {
 			c.add(Blocks, "cannot read the offsets of group %s: %v", id, err)
 			break
 		} else if found[0].ErrorCode == kerr.GroupAuthorizationFailed.Code {
@@ -271,6 +272,17 @@ func (s *Source) checkGroups(ctx context.Context, c *Check) {
 		c.add(Blocks, "the login may not read the offsets of %s (%s); grant it Describe",
 			human.Count(len(denied), "group"), human.List(denied))
 	}
+}
+
+// checkGroupType reports whether the brokers copy the offsets of a group.
+func (c *Check) checkGroupType(id, kind string) bool {
+	switch kind {
+	case "share":
+		c.add(ByHand, "share group %s: Skiff has no share groups; use a consumer group, and set its offsets here", id)
+	case "streams":
+		c.add(ByHand, "streams group %s: Skiff has no streams groups; start it here with group.protocol=classic", id)
+	}
+	return kind != "share"
 }
 
 // checkSecurity counts what the brokers do not copy.
@@ -284,26 +296,30 @@ func (s *Source) checkSecurity(ctx context.Context, c *Check) {
 	_, err = s.readQuotas(ctx, quotas)
 	c.count(len(quotas), "quota", "run `skiff mirror sync --quotas`", err)
 
-	n, code := 0, int16(0)
-	answer, err := s.Request(ctx, anyBroker, &kmsg.DescribeUserSCRAMCredentialsRequest{})
-	if resp, ok := answer.(*kmsg.DescribeUserSCRAMCredentialsResponse); ok {
-		n, err = len(resp.Results), kerr.ErrorForCode(resp.ErrorCode)
+	for _, req := range []kmsg.Request{
+		&kmsg.DescribeUserSCRAMCredentialsRequest{}, &kmsg.DescribeDelegationTokenRequest{Version: 1},
+		&kmsg.ListConfigResourcesRequest{Version: 1, ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeGroupConfig)}},
+	} {
+		resp, err := s.Request(ctx, source.AnyBroker, req)
+		c.countListed(cmp.Or(resp, req.ResponseKind()), err)
 	}
-	c.count(n, "SCRAM user", "the source does not give out their keys; run `skiff user set` for each", err)
-	answer, err = s.Request(ctx, anyBroker, &kmsg.DescribeDelegationTokenRequest{Version: 1})
-	if resp, ok := answer.(*kmsg.DescribeDelegationTokenResponse); ok {
-		n, code = len(resp.TokenDetails), resp.ErrorCode
-		if code != kerr.DelegationTokenAuthDisabled.Code && code != kerr.DelegationTokenRequestNotAllowed.Code {
-			c.count(n, "delegation token", "create new ones here", kerr.ErrorForCode(code))
+}
+
+// countListed counts the objects of a response, which is empty after an error.
+func (c *Check) countListed(resp kmsg.Response, err error) {
+	switch r := resp.(type) {
+	case *kmsg.DescribeUserSCRAMCredentialsResponse:
+		c.count(len(r.Results), "SCRAM user", "the source does not give out their keys; run `skiff user set` for each",
+			cmp.Or(err, kerr.ErrorForCode(r.ErrorCode)))
+	case *kmsg.DescribeDelegationTokenResponse:
+		if r.ErrorCode != kerr.DelegationTokenAuthDisabled.Code && r.ErrorCode != kerr.DelegationTokenRequestNotAllowed.Code {
+			c.count(len(r.TokenDetails), "delegation token", "create new ones here", cmp.Or(err, kerr.ErrorForCode(r.ErrorCode)))
 		}
-	} else {
-		c.count(0, "delegation token", "create new ones here", err)
-	}
-	req := &kmsg.ListConfigResourcesRequest{Version: 1, ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeGroupConfig)}}
-	answer, _ = s.Request(ctx, anyBroker, req) // a source before Kafka 4.0 has no group configs
-	if resp, ok := answer.(*kmsg.ListConfigResourcesResponse); ok && req.Version > 0 {
-		c.count(len(resp.ConfigResources), "group config", "copy them with `skiff export --kind groups` and `skiff apply`",
-			kerr.ErrorForCode(resp.ErrorCode))
+	case *kmsg.ListConfigResourcesResponse:
+		if r.Version > 0 && !errors.Is(err, kerr.UnsupportedVersion) { // version 0 lists client metrics
+			c.count(len(r.ConfigResources), "group config", "copy them with `skiff export --kind groups` and `skiff apply`",
+				cmp.Or(err, kerr.ErrorForCode(r.ErrorCode)))
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
@@ -70,36 +71,34 @@ func (m *Mirror) CheckNewTopics(ctx context.Context, force bool) error {
 	return nil
 }
 
-func (m *Mirror) warn(format string, args ...any) {
-	m.Warnings = append(m.Warnings, fmt.Sprintf(format, args...))
-}
-
-// defaults returns the replication factor and the min.insync.replicas of a new mirrored topic. The first is the
-// controller's, because no request shows a broker's own default.replication.factor.
-func (m *Mirror) defaults(ctx context.Context, topic string) (replicas, inSync int, _ error) {
-	resp, err := m.Cluster.QuorumClient().CreateTopics(ctx, &controllerv1.CreateTopicsRequest{
-		ValidateOnly: true, Topics: []*controllerv1.CreatableTopic{{Name: topic, NumPartitions: 1, ReplicationFactor: -1}},
+// defaults returns the replication factor and the min.insync.replicas of a new mirrored topic. The active broker with
+// the lowest id creates it, with its own default.replication.factor if it sets one, and otherwise with the quorum's.
+func (m *Mirror) defaults(ctx context.Context, topic string) (replicas, inSync int, err error) {
+	var values []inspect.ConfigValue
+	for b := range m.Image.Brokers() {
+		if b.Active() {
+			values, err = m.Cluster.EffectiveConfigs(ctx, m.Image, fsm.BrokerResource(fmt.Sprint(b.ID)))
+			break
+		}
+	}
+	replicas = -1
+	for _, v := range values { // the broker has validated them
+		if v.Key == topicconfig.MinInSyncReplicas {
+			inSync, _ = strconv.Atoi(v.Value)
+		} else if v.Key == "default.replication.factor" && v.Source != kmsg.ConfigSourceDefaultConfig.String() {
+			replicas, _ = strconv.Atoi(v.Value)
+		}
+	}
+	resp, failed := m.Cluster.QuorumClient().CreateTopics(ctx, &controllerv1.CreateTopicsRequest{
+		ValidateOnly: true,
+		Topics:       []*controllerv1.CreatableTopic{{Name: topic, NumPartitions: 1, ReplicationFactor: int32(replicas)}},
 	})
 	for _, t := range resp.GetTopics() {
-		replicas = int(t.GetReplicationFactor())
-	}
-	for b := range m.Image.Brokers() {
-		if !b.Active() {
-			continue
+		if replicas = max(replicas, int(t.GetReplicationFactor())); t.GetError() != nil {
+			failed = fmt.Errorf("a trial to create topic %s fails: %s", topic, t.GetError().GetMessage())
 		}
-		values, failed := m.Cluster.EffectiveConfigs(ctx, m.Image, fsm.BrokerResource(fmt.Sprint(b.ID)))
-		for _, v := range values {
-			if v.Key == topicconfig.MinInSyncReplicas {
-				inSync, _ = strconv.Atoi(v.Value) // the broker has validated it
-			}
-		}
-		err = cmp.Or(err, failed)
-		break
 	}
-	if replicas < 1 || inSync < 1 {
-		return 0, 0, cmp.Or[error](err, exit.Failed("", "a topic cannot be created with the default replication factor"))
-	}
-	return replicas, inSync, nil
+	return replicas, inSync, cmp.Or(err, failed)
 }
 
 // checkDurability warns about topics that would be less safe here. It returns their replication factor here.
@@ -109,7 +108,7 @@ func (m *Mirror) checkDurability(ctx context.Context, names []string) int {
 	configs, err := m.Source.Configs(ctx, names)
 	if err = cmp.Or(unknown, failed, err); err != nil {
 		m.warn("cannot compare the replication factors: %v", err)
-		return cmp.Or(replicas, min(3, m.Image.NumBrokers()))
+		return max(replicas, min(3, m.Image.NumBrokers()))
 	}
 	var thin, lax []string
 	for _, name := range names {
@@ -121,8 +120,7 @@ func (m *Mirror) checkDurability(ctx context.Context, names []string) int {
 		}
 	}
 	if len(thin) > 0 {
-		m.warn("the quorum's default.replication.factor is %d, and the source has more replicas of %s",
-			replicas, human.List(thin))
+		m.warn("default.replication.factor is %d here, and the source has more replicas of %s", replicas, human.List(thin))
 	}
 	if len(lax) > 0 {
 		m.warn("min.insync.replicas is %d here, and higher on the source for %s", inSync, human.List(lax))

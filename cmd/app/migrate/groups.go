@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/mirror/committed"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
@@ -81,42 +80,74 @@ func (s *Source) groups(ctx context.Context) (map[string]sourceGroup, error) {
 	return all, failed
 }
 
-// stoppedGroup returns the offsets of a group without members. It prefers the state in ListGroups (Kafka 2.6), because
-// DescribeGroups calls a KIP-848 or streams group dead.
-func (s *Source) stoppedGroup(ctx context.Context, g sourceGroup) ([]kmsg.OffsetFetchResponseGroupTopic, error) {
+// checkEmpty fails if a group has members. It prefers the state in ListGroups (Kafka 2.6), because DescribeGroups calls
+// a KIP-848 or streams group dead.
+func (s *Source) checkEmpty(ctx context.Context, g sourceGroup) error {
 	if g.GroupState == "" {
 		resp, err := s.Request(ctx, g.broker, &kmsg.DescribeGroupsRequest{Version: 2, Groups: []string{g.Group}})
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, described := range resp.(*kmsg.DescribeGroupsResponse).Groups {
 			g.GroupState = described.State
 		}
 	}
 	if g.GroupState != "Empty" {
-		return nil, fmt.Errorf("group %s is not empty on the source, but in the state %q", g.Group, g.GroupState)
+		return fmt.Errorf("group %s is not empty on the source, but in the state %q", g.Group, g.GroupState)
 	}
-	found, err := s.GroupOffsets(ctx, g.broker, []string{g.Group})
-	if err != nil {
-		return nil, err
-	} else if err = kerr.ErrorForCode(found[0].ErrorCode); errors.Is(err, kerr.GroupAuthorizationFailed) {
-		return nil, exit.Failed("grant Describe on the group there", "the source hides the offsets of group %s", g.Group)
+	return nil
+}
+
+// sourceOffsets returns the offsets of a group. A request for all of them leaves out the topics that the login may not
+// describe, and a first offset that a transaction has yet to commit. So an earlier request names the mirror's
+// partitions, and the result also has those of them that have an error.
+func (m *Mirror) sourceOffsets(ctx context.Context, g sourceGroup) (topics []kmsg.OffsetFetchResponseTopic, _ error) {
+	var named []kmsg.OffsetFetchRequestTopic
+	for record := range m.Image.TopicMirrors() {
+		if t, exists := m.Image.Topic(record.TopicID); exists && record.Mirror == m.Name {
+			numbers := make([]int32, t.NumPartitions())
+			for i := range numbers {
+				numbers[i] = int32(i)
+			}
+			named = append(named, kmsg.OffsetFetchRequestTopic{Topic: record.Topic, Partitions: numbers})
+		}
 	}
-	return found[0].Topics, err
+	for _, asked := range [][]kmsg.OffsetFetchRequestTopic{named, nil} {
+		answer, err := m.Source.Request(ctx, g.broker,
+			&kmsg.OffsetFetchRequest{Version: 7, Group: g.Group, Topics: asked, RequireStable: true})
+		if err != nil {
+			return nil, err
+		}
+		resp := answer.(*kmsg.OffsetFetchResponse)
+		if err := kerr.ErrorForCode(resp.ErrorCode); errors.Is(err, kerr.GroupAuthorizationFailed) {
+			return nil, exit.Failed("grant Describe on the group there", "the source hides the offsets of group %s", g.Group)
+		} else if err != nil {
+			return nil, fmt.Errorf("read the offsets of group %s on the source: %w", g.Group, err)
+		}
+		for _, t := range resp.Topics {
+			t.Partitions = slices.DeleteFunc(t.Partitions, func(p kmsg.OffsetFetchResponseTopicPartition) bool {
+				return asked != nil && p.ErrorCode == 0
+			})
+			topics = append(topics, t)
+		}
+	}
+	return topics, nil
 }
 
 // finalOffsets returns the offsets of the groups if the mirror has reached them. It is worth another call unless its
 // error is an [exit.Error].
 func (m *Mirror) finalOffsets(ctx context.Context, groups []string) (offsets []SyncedOffset, _ error) {
 	listed, incomplete := m.Source.groups(ctx)
-	var warnings []string
 	for _, id := range groups {
 		g, exists := listed[id]
 		if !exists {
 			return nil, cmp.Or[error](incomplete, exit.Failed("check the name, and that the login may describe the group",
 				"the source has no group %q", id))
 		}
-		topics, err := m.Source.stoppedGroup(ctx, g)
+		if err := m.Source.checkEmpty(ctx, g); err != nil {
+			return nil, err
+		}
+		topics, err := m.sourceOffsets(ctx, g)
 		if err != nil {
 			return nil, err
 		}
@@ -126,12 +157,13 @@ func (m *Mirror) finalOffsets(ctx context.Context, groups []string) (offsets []S
 			if _, exists := m.Image.TopicByName(t.Topic); !exists && !recorded && m.Selector.Topic(t.Topic) {
 				return nil, cmp.Or(m.Reload(ctx), fmt.Errorf("topic %s is not created here yet", t.Topic))
 			} else if _, copied := m.Topic(t.Topic); !copied {
-				warnings = append(warnings,
-					fmt.Sprintf("group %s also reads topic %s, which mirror %s has not copied", id, t.Topic, m.Name))
+				m.warn("group %s also reads topic %s, which mirror %s has not copied", id, t.Topic, m.Name)
 				continue
 			}
 			for _, p := range t.Partitions {
-				if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
+				if err := kerr.ErrorForCode(p.ErrorCode); errors.Is(err, kerr.TopicAuthorizationFailed) {
+					m.warn("the source hides the offsets of group %s in topic %s; if it reads that, grant Describe", id, t.Topic)
+				} else if err != nil {
 					return nil, fmt.Errorf("the offset of group %s for %s-%d is not final on the source: %w",
 						id, t.Topic, p.Partition, err)
 				} else if p.Offset >= 0 && p.Partition >= 0 {
@@ -147,11 +179,7 @@ func (m *Mirror) finalOffsets(ctx context.Context, groups []string) (offsets []S
 	slices.SortFunc(offsets, func(a, b SyncedOffset) int {
 		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
-	err := m.checkReached(ctx, offsets)
-	if err == nil {
-		m.Warnings = append(m.Warnings, warnings...)
-	}
-	return offsets, err
+	return offsets, m.checkReached(ctx, offsets)
 }
 
 func topicsOf(offsets []SyncedOffset) (names []string) {
@@ -164,19 +192,21 @@ func topicsOf(offsets []SyncedOffset) (names []string) {
 
 // checkReached fails while a mirrored partition ends before an offset. It lowers those beyond the source's own end.
 func (m *Mirror) checkReached(ctx context.Context, offsets []SyncedOffset) error {
-	p, err := m.describe(ctx, topicsOf(offsets))
+	pairs, err := m.describe(ctx, topicsOf(offsets))
 	if err != nil {
 		return err
 	}
+	byID := map[inspect.PartitionID]*pair{}
+	for _, p := range pairs {
+		byID[p.ID()] = p
+	}
 	for i, o := range offsets {
-		if int(o.Partition) >= len(p.there[o.Topic]) {
+		p := byID[inspect.PartitionID{Topic: o.Topic, Partition: o.Partition}]
+		if p == nil || !p.there.exists() {
 			return exit.Failed("skiff mirror status "+m.Name, "the source no longer has %s-%d", o.Topic, o.Partition)
 		}
-		there := p.there[o.Topic][o.Partition]
-		here, exists := p.copyOf(there)
-		offsets[i].limit(there.High)
-		if t, _ := m.Topic(o.Topic); !t.Promoted && (!exists || here.High < offsets[i].New) {
-			return fmt.Errorf("%s is copied up to offset %d, and group %s is at %d", there.ID(), here.High, o.Group, o.New)
+		if offsets[i].limit(p.there.High); !p.record.Promoted && (!p.here.exists() || p.here.High < offsets[i].New) {
+			return fmt.Errorf("%s is copied up to offset %d, and group %s is at %d", p.ID(), p.here.High, o.Group, o.New)
 		}
 	}
 	return nil
@@ -184,60 +214,49 @@ func (m *Mirror) checkReached(ctx context.Context, offsets []SyncedOffset) error
 
 // checkSameRecords fails unless the offsets mean the same records on both sides.
 func (m *Mirror) checkSameRecords(ctx context.Context, offsets []SyncedOffset) error {
-	topics, fix := topicsOf(offsets), "see `skiff mirror status "+m.Name+"`, and choose offsets with `skiff group reset`"
-	if late, err := m.LateWrites(ctx, topics); err != nil {
-		return err
-	} else if len(late) > 0 {
-		return exit.Failed(fix, "%s, although it is promoted; nothing was changed", late[0])
-	}
-	p, err := m.describe(ctx, topics)
+	pairs, err := m.comparable(ctx, topicsOf(offsets))
 	if err != nil {
 		return err
 	}
-	compacted, err := m.compacted(ctx, p)
-	if err != nil {
-		return err
-	}
-	limits, err := eachLog(ctx, flatten(p.there), func(ctx context.Context, there Log) (*Log, error) {
-		here, _ := p.copyOf(there)
-		t, _ := m.Topic(there.Topic)
-		if t.Promoted {
-			return m.sharedPart(ctx, here, there)
+	causes, err := eachLog(ctx, pairs, func(ctx context.Context, p *pair) (*string, error) {
+		if p.record.Promoted {
+			return p.limitToShared(ctx, offsets)
+		} else if offset, err := p.diverged(ctx); offset < 0 {
+			return nil, err
 		}
-		r, err := committed.CompareTail(ctx, m.here.side(here, tailBytes), m.Source.side(there, tailBytes),
-			committed.Options{
-				To: min(here.Stable, there.Stable), Compacted: compacted[there.Topic], PlainBytesMax: batchBytesMax,
-			})
-		if r.Difference != committed.None || there.End < here.High || !t.SameSource(there.TopicID) {
-			err = exit.Failed(fix, "%s has other records on the source than here; nothing was changed", there.ID())
-		}
-		return nil, err
+		return new(p.ID().String() + " has other records on the source than here"), nil
 	})
-	for _, limit := range limits {
-		for i, o := range offsets {
-			if o.Topic == limit.Topic && o.Partition == limit.Number {
-				offsets[i].limit(limit.High)
-			}
-		}
+	if len(causes) > 0 {
+		return exit.Failed("see `skiff mirror status "+m.Name+"`, and choose offsets with `skiff group reset`",
+			"%s; nothing was changed", causes[0])
 	}
 	return err
 }
 
-// sharedPart returns a promoted partition up to the source's last record, if the source has since used more offsets for
-// aborted records and markers. A group that has passed those there would skip this cluster's own records.
-func (m *Mirror) sharedPart(ctx context.Context, here, there Log) (*Log, error) {
-	last, _, err := m.Source.lastRecord(ctx, there, 0)
+// limitToShared lowers the offsets in a promoted partition to the source's last record, if the source has since used more
+// offsets for aborted records and markers. A group that has passed those there would skip this cluster's own records.
+// It returns a sentence if the source has records that this cluster lacks.
+func (p *pair) limitToShared(ctx context.Context, offsets []SyncedOffset) (*string, error) {
+	last, _, err := p.m.Source.lastRecord(ctx, p.there, 0)
 	if err != nil {
 		return nil, err
 	}
-	end := max(last+1, there.Start)
-	here.Stable = min(here.Stable, there.High)
-	own, _, err := m.here.lastRecord(ctx, here, end)
-	if err != nil || own < 0 && here.Stable == there.High {
+	end, here := max(last+1, p.there.Start), p.here
+	if late, err := p.lateWrite(ctx, last); err != nil {
 		return nil, err
+	} else if late != nil {
+		return new(late.String() + ", although it is promoted"), nil
+	} else if end > here.High {
+		return new(fmt.Sprintf("%s starts at offset %d on the source, but ends at %d here", p.ID(), end, here.High)), nil
 	}
-	there.High = min(end, here.High)
-	return &there, nil
+	here.Stable = min(here.Stable, p.there.High)
+	own, _, err := p.m.here.lastRecord(ctx, here, end)
+	for i := 0; i < len(offsets) && (own >= 0 || here.Stable < p.there.High); i++ {
+		if o := &offsets[i]; o.Topic == p.record.Topic && o.Partition == p.number {
+			o.limit(end)
+		}
+	}
+	return nil, err
 }
 
 // commitOffsets sets Old, and commits without leader epochs. It checks all groups before it changes one.

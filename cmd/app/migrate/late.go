@@ -3,6 +3,7 @@ package migrate
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/skiffmq/skiff/brokerd/mirror/committed"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
@@ -26,51 +27,41 @@ func (w LateWrite) String() string {
 	return fmt.Sprintf("%s-%d has new records on the source up to offset %d", w.Topic, w.Partition, w.Offset)
 }
 
-// LateWrites returns the partitions whose last record on the source is missing here, or that have undecided records
-// there. It skips the topics that are not promoted. It cannot see a record at an offset that this cluster has deleted
-// or compacted.
-func (m *Mirror) LateWrites(ctx context.Context, topics []string) ([]LateWrite, error) {
-	return m.lateWrites(ctx, topics, nil)
-}
-
-// lateWrites also gets the source's end offsets before the promotion, where they are known. Any record above them is
-// late, even if it was still copied, because its producer is running.
+// lateWrites checks those of the topics that are promoted. ends has the source's end offsets before the promotion, if
+// this command has made it.
 func (m *Mirror) lateWrites(
 	ctx context.Context, topics []string, ends map[inspect.PartitionID]int64,
 ) ([]LateWrite, error) {
-	var promoted []string
-	for _, name := range topics {
-		if t, ok := m.Topic(name); ok && t.Promoted {
-			promoted = append(promoted, name)
-		}
-	}
-	if len(promoted) == 0 {
-		return []LateWrite{}, nil
-	}
-	p, err := m.describe(ctx, promoted)
+	pairs, err := m.comparable(ctx, slices.DeleteFunc(slices.Clone(topics), func(name string) bool {
+		_, promotedNow := ends[inspect.PartitionID{Topic: name}]
+		return m.Image.IsMirrored(name) && !promotedNow
+	}))
 	if err != nil {
 		return nil, err
 	}
-	compacted, err := m.compacted(ctx, p)
-	if err != nil {
-		return nil, err
-	}
-	return eachLog(ctx, flatten(p.there), func(ctx context.Context, there Log) (*LateWrite, error) {
-		end, known := ends[there.ID()]
-		last, _, err := m.Source.lastRecord(ctx, there, end) // the offsets also rise with markers alone
-		here, _ := p.copyOf(there)
-		late := last >= 0 && (known || last >= here.Stable)
-		if last >= 0 && !late && err == nil {
-			var r committed.Result
-			r, err = committed.Compare(ctx, m.here.side(here, tailBytes), m.Source.side(there, tailBytes),
-				committed.Options{From: last, To: last + 1, Compacted: compacted[there.Topic], PlainBytesMax: batchBytesMax})
-			late = r.Difference != committed.None
+	return eachLog(ctx, pairs, func(ctx context.Context, p *pair) (*LateWrite, error) {
+		end, known := ends[p.ID()]
+		last, _, err := m.Source.lastRecord(ctx, p.there, end) // the offsets also rise with markers alone
+		if err != nil {
+			return nil, err
+		} else if known && last >= 0 { // even if it was still copied, its producer is running
+			return &LateWrite{p.record.Topic, p.number, last, false}, nil
 		}
-		if late {
-			return &LateWrite{there.Topic, there.Number, last, false}, err
-		} else if there.Stable < there.End {
-			return &LateWrite{there.Topic, there.Number, there.Stable, true}, err
-		}
-		return nil, err
+		return p.lateWrite(ctx, last)
 	})
+}
+
+// lateWrite returns nil if a promoted partition has the source's last record, and the source has no undecided one. last
+// is that record's offset, or -1. It cannot see records at offsets that this cluster has deleted or compacted.
+func (p *pair) lateWrite(ctx context.Context, last int64) (_ *LateWrite, err error) {
+	var r committed.Result
+	if last >= 0 && last < p.here.Stable {
+		r, err = p.compareTail(ctx, last+1)
+	}
+	if last >= p.here.Stable || r.Difference != committed.None {
+		return &LateWrite{p.record.Topic, p.number, last, false}, err
+	} else if p.there.Stable < p.there.End {
+		return &LateWrite{p.record.Topic, p.number, p.there.Stable, true}, err
+	}
+	return nil, err
 }

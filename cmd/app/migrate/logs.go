@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,7 +23,6 @@ import (
 )
 
 const (
-	anyBroker = source.AnyBroker
 	// batchBytesMax limits a record batch, as stored and decompressed. No broker takes a larger request.
 	batchBytesMax = 256 << 20
 	// tailBytes is the size of a read near the end of a log, and scanBytes that of a read of all of it.
@@ -123,6 +124,38 @@ func (g Log) ID() inspect.PartitionID {
 	return inspect.PartitionID{Topic: g.Topic, Partition: g.Number}
 }
 
+func (g Log) exists() bool { return g.Topic != "" }
+
+// at returns a partition of a topic, or the zero Log.
+func at(logs []Log, number int32) Log {
+	if int(number) < len(logs) {
+		return logs[number]
+	}
+	return Log{}
+}
+
+// flatten returns the partitions by topic and number.
+func flatten(logs map[string][]Log) (list []Log) {
+	for _, name := range slices.Sorted(maps.Keys(logs)) {
+		list = append(list, logs[name]...)
+	}
+	return list
+}
+
+// configs returns the effective configs of topics.
+func (l *Logs) configs(ctx context.Context, topics []string) (all map[string]source.Configs, err error) {
+	err = l.retry(ctx, func(ctx context.Context) error {
+		all, err = l.Configs(ctx, topics)
+		for name, c := range all {
+			if c.Err != nil {
+				return fmt.Errorf("read the configs of topic %s: %w", name, c.Err)
+			}
+		}
+		return err
+	})
+	return all, err
+}
+
 // Describe returns the partitions that the named topics have now, by number. It leaves out topics that do not exist.
 func (l *Logs) Describe(ctx context.Context, names []string) (logs map[string][]Log, err error) {
 	err = l.retry(ctx, func(ctx context.Context) error {
@@ -130,6 +163,16 @@ func (l *Logs) Describe(ctx context.Context, names []string) (logs map[string][]
 		return err
 	})
 	return logs, err
+}
+
+// refresh reads the offsets of a partition again, if it exists.
+func (l *Logs) refresh(ctx context.Context, g *Log) error {
+	if !g.exists() {
+		return nil
+	}
+	logs, err := l.Describe(ctx, []string{g.Topic})
+	*g = at(logs[g.Topic], g.Number)
+	return err
 }
 
 func (l *Logs) describeOnce(ctx context.Context, names []string) (map[string][]Log, error) {
@@ -151,7 +194,7 @@ func (l *Logs) describeOnce(ctx context.Context, names []string) (map[string][]L
 	var all errgroup.Group
 	for leader, list := range led {
 		all.Go(func() error {
-			at := list[0]
+			last := Log{Partition: list[0]}
 			err := l.withConn(ctx, leader, func(conn *source.Conn) error {
 				for bound := source.LogStart; bound <= source.LogEnd; bound++ { // in this order, none exceeds the next
 					offsets, err := conn.Offsets(ctx, list, bound)
@@ -159,25 +202,25 @@ func (l *Logs) describeOnce(ctx context.Context, names []string) (map[string][]L
 						return err
 					}
 					for i, o := range offsets {
-						if at = list[i]; o.Err != nil {
+						if last.Partition = list[i]; o.Err != nil {
 							return o.Err
 						}
-						g := &logs[at.Topic][at.Number]
+						g := &logs[last.Topic][last.Number]
 						*[]*int64{&g.Start, &g.Stable, &g.High, &g.End}[bound] = o.Offset
 					}
 				}
 				return nil
 			})
-			return about(Log{Partition: at}, err)
+			return about(last.ID(), err)
 		})
 	}
 	return logs, all.Wait()
 }
 
 // about adds the name of a partition to an error, which may be nil.
-func about(g Log, err error) error {
+func about(id inspect.PartitionID, err error) error {
 	if err != nil {
-		return fmt.Errorf("%s: %w", g.ID(), err)
+		return fmt.Errorf("%s: %w", id, err)
 	}
 	return nil
 }
@@ -220,7 +263,9 @@ func (l *Logs) lastRecord(ctx context.Context, g Log, from int64) (offset, times
 
 // eachLog calls do for several partitions at a time, and returns the results that are not nil, in order. It stops at
 // the first error.
-func eachLog[T any](ctx context.Context, logs []Log, do func(context.Context, Log) (*T, error)) ([]T, error) {
+func eachLog[L interface{ ID() inspect.PartitionID }, T any](
+	ctx context.Context, logs []L, do func(context.Context, L) (*T, error),
+) ([]T, error) {
 	results := make([]*T, len(logs))
 	all, inner := errgroup.WithContext(ctx)
 	all.SetLimit(parallel)
@@ -229,7 +274,7 @@ func eachLog[T any](ctx context.Context, logs []Log, do func(context.Context, Lo
 			if inner.Err() == nil {
 				results[i], err = do(inner, g)
 			}
-			return about(g, err)
+			return about(g.ID(), err)
 		})
 	}
 	list, err := []T{}, all.Wait()

@@ -1,19 +1,15 @@
 package migrate
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/skiffmq/skiff/brokerd/mirror/source"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -69,8 +65,8 @@ func (m *Mirror) Close() {
 	}
 }
 
-// Here returns the reader of this cluster's partitions.
-func (m *Mirror) Here(ctx context.Context) (*Logs, error) {
+// readHere returns the reader of this cluster's partitions.
+func (m *Mirror) readHere(ctx context.Context) (*Logs, error) {
 	if m.here != nil {
 		return m.here, nil
 	}
@@ -91,59 +87,8 @@ func (m *Mirror) Topic(name string) (fsm.TopicMirror, bool) {
 	return t, recorded && exists && t.Mirror == m.Name
 }
 
-// pair has the partitions of some topics on both sides.
-type pair struct{ here, there map[string][]Log }
-
-// describe reads this cluster first, so that a copy is never ahead of what it reads of the source.
-func (m *Mirror) describe(ctx context.Context, topics []string) (p pair, _ error) {
-	here, err := m.Here(ctx)
-	if err == nil {
-		p.here, err = here.Describe(ctx, topics)
+func (m *Mirror) warn(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(m.Warnings, text) { // a step may be repeated
+		m.Warnings = append(m.Warnings, text)
 	}
-	if err == nil {
-		p.there, err = m.Source.Describe(ctx, topics)
-	}
-	return p, err
-}
-
-// copyOf returns this cluster's copy of a partition of the source.
-func (p pair) copyOf(there Log) (_ Log, exists bool) {
-	if list := p.here[there.Topic]; int(there.Number) < len(list) {
-		return list[there.Number], true
-	}
-	return Log{}, false
-}
-
-// flatten returns the partitions by topic and number.
-func flatten(logs map[string][]Log) (list []Log) {
-	for _, name := range slices.Sorted(maps.Keys(logs)) {
-		list = append(list, logs[name]...)
-	}
-	return list
-}
-
-// configs returns the effective configs of topics.
-func (l *Logs) configs(ctx context.Context, logs map[string][]Log) (all map[string]source.Configs, err error) {
-	err = l.retry(ctx, func(ctx context.Context) error {
-		all, err = l.Configs(ctx, slices.Collect(maps.Keys(logs)))
-		for name, c := range all {
-			if c.Err != nil {
-				return fmt.Errorf("read the configs of topic %s: %w", name, c.Err)
-			}
-		}
-		return err
-	})
-	return all, err
-}
-
-// compacted returns the topics that either side compacts.
-func (m *Mirror) compacted(ctx context.Context, p pair) (map[string]bool, error) {
-	here, failed := m.here.configs(ctx, p.here)
-	there, err := m.Source.configs(ctx, p.there)
-	compacted := map[string]bool{}
-	for name := range there {
-		policies := here[name].Values[topicconfig.CleanupPolicy] + there[name].Values[topicconfig.CleanupPolicy]
-		compacted[name] = strings.Contains(policies, "compact")
-	}
-	return compacted, cmp.Or(failed, err)
 }

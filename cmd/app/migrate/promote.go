@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/brokerd/mirror/committed"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
@@ -109,9 +108,9 @@ type promotion struct {
 	o PromoteOptions
 	// topics are the selected ones, and following those of them that are not promoted yet.
 	topics, following []string
-	// logs is the last state of following. ends has their end offsets on the source, once those have settled.
-	logs pair
-	ends map[inspect.PartitionID]int64
+	// pairs is the last state of following. ends has their end offsets on the source, once those have settled.
+	pairs []*pair
+	ends  map[inspect.PartitionID]int64
 }
 
 // prepare selects the topics, and refuses those for which waiting would not help.
@@ -127,29 +126,28 @@ func (p *promotion) prepare(ctx context.Context) (err error) {
 		if named := slices.Contains(p.following, problem.Topic); named && stopped && m.Source != nil {
 			return exit.Failed(problem.Fix, "%s", problem.Text)
 		} else if named {
-			m.Warnings = append(m.Warnings, problem.Text)
+			m.warn("%s", problem.Text)
 		}
 	}
 	if m.Source == nil {
 		return nil
 	}
-	if p.logs, err = m.describe(ctx, p.following); err != nil {
+	if p.pairs, err = m.describe(ctx, p.following); err != nil {
 		return err
 	}
 	if err := p.checkShapes(ctx); err != nil {
 		return err
 	}
 	var waits []string
-	for _, there := range flatten(p.logs.there) {
-		text, err := p.waitsFor(there)
-		old := health.LagPartition == there.ID().String() && *health.LagSeconds > lagMax.Seconds()
+	for _, g := range p.pairs {
+		text, err := g.waitsFor()
 		switch {
 		case err != nil:
 			return err
 		case text == "":
 		case m.Paused:
 			return exit.Failed("skiff mirror alter "+m.Name+" --paused=false", "the mirror is paused, and %s", text)
-		case old:
+		case health.LagPartition == g.ID().String() && *health.LagSeconds > lagMax.Seconds(): // only the worst is known
 			return exit.Failed("wait until `skiff mirror status` shows a lag below "+human.Duration(lagMax),
 				"%s, and its copy is %s old", text, human.Seconds(*health.LagSeconds))
 		default:
@@ -157,60 +155,47 @@ func (p *promotion) prepare(ctx context.Context) (err error) {
 		}
 	}
 	if len(waits) > 0 && p.o.DryRun {
-		m.Warnings = append(m.Warnings, "the promotion would wait: "+human.List(waits))
+		m.warn("the promotion would wait: %s", human.List(waits))
 	}
 	if groups := m.unseenGroups(ctx, p.following); len(groups) > 0 {
-		m.Warnings = append(m.Warnings, "the brokers have not copied the offsets of the groups "+human.List(groups)+
-			"; run `skiff mirror sync "+m.Name+" --group GROUP` before you start one here")
+		m.warn("the brokers have not copied the offsets of the groups %s; run `skiff mirror sync %s --group GROUP` before you start one here",
+			human.List(groups), m.Name)
 	}
 	return nil
 }
 
 // choose sets the topics. It fails if the source has a matching one that the mirror should copy, but does not.
-func (p *promotion) choose(ctx context.Context) (err error) {
-	m := p.m
-	var missing []string
-	if m.Source != nil {
-		if missing, err = m.uncopiedTopics(ctx); err != nil {
-			return err
-		}
+func (p *promotion) choose(ctx context.Context) error {
+	img := p.m.Image
+	topics, uncopied, err := p.m.selectTopics(ctx, p.o.Patterns)
+	if i := slices.IndexFunc(uncopied, inspect.TopicIn(img)); i >= 0 {
+		return exit.Failed("delete it here, or add it to --exclude-topics of the mirror",
+			"topic %s of the source is not copied, because another topic has its name here", uncopied[i])
+	} else if len(uncopied) > 0 {
+		return exit.Failed(FixUnseen, "the brokers have not created topic %s of the source", uncopied[0])
 	}
-	chosen, err := m.selectTopics(p.o.Patterns, missing)
-	if err != nil {
-		return err
-	}
-	p.topics, p.following = chosen, nil
-	for _, name := range chosen {
-		t, mirrored := m.Topic(name)
-		if _, taken := m.Image.TopicByName(name); !mirrored && taken {
-			return exit.Failed("delete it here, or add it to --exclude-topics of the mirror",
-				"topic %s of the source is not copied, because another topic has its name here", name)
-		} else if !mirrored {
-			return exit.Failed(FixUnseen, "the brokers have not created topic %s of the source", name)
-		} else if !t.Promoted {
-			p.following = append(p.following, name)
-		}
-	}
-	return nil
+	p.topics = topics
+	p.following = slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return !img.IsMirrored(name) })
+	return err
 }
 
 // checkShapes compares the ids, the partition counts and the configs. They do not follow after the promotion.
 func (p *promotion) checkShapes(ctx context.Context) error {
 	const fix = "repeat the command when the brokers have copied the change; they look every mirror.topics.interval.ms (30 s)"
 	m := p.m
-	ours, failed := m.here.configs(ctx, p.logs.here)
-	theirs, err := m.Source.configs(ctx, p.logs.there)
-	if err = cmp.Or(failed, err); err != nil {
+	for _, g := range slices.Backward(p.pairs) { // a topic's last partition gives its count
+		if name := g.record.Topic; g.replaced() {
+			return exit.Failed(fixDiverged, "the source has deleted topic %s", name)
+		} else if t, _ := m.Image.TopicByName(name); !g.here.exists() {
+			return exit.Failed(fix, "topic %s has %d partitions on the source, and %d here", name, g.number+1,
+				t.NumPartitions())
+		}
+	}
+	ours, theirs, err := m.configs(ctx, p.pairs)
+	if err != nil {
 		return err
 	}
 	for _, name := range p.following {
-		t, _ := m.Topic(name)
-		here, there := p.logs.here[name], p.logs.there[name]
-		if len(there) == 0 || !t.SameSource(there[0].TopicID) || len(there) < len(here) {
-			return exit.Failed(fixDiverged, "the source has deleted topic %s", name)
-		} else if len(here) != len(there) {
-			return exit.Failed(fix, "topic %s has %d partitions on the source, and %d here", name, len(there), len(here))
-		}
 		differing := topicconfig.FromSource(theirs[name].Values, func(key string) string {
 			if value, set := m.Image.ConfigValue(fsm.TopicResource(name), key); set {
 				return value // as the source has spelled it
@@ -227,10 +212,9 @@ func (p *promotion) checkShapes(ctx context.Context) error {
 
 // waitsFor says why a partition of the source is not completely here, or returns "". The source acknowledges a record
 // with acks=1 before its high watermark covers it, so its log end counts.
-func (p *promotion) waitsFor(there Log) (string, error) {
-	here, exists := p.logs.copyOf(there)
-	switch id := there.ID(); {
-	case !exists:
+func (p *pair) waitsFor() (string, error) {
+	switch id, here, there := p.ID(), p.here, p.there; {
+	case !here.exists():
 		return fmt.Sprintf("%s does not exist here yet", id), nil
 	case here.End > there.End:
 		return "", exit.Failed(fixDiverged, "%s ends at offset %d here, but at %d on the source", id, here.End, there.End)
@@ -250,19 +234,19 @@ func (p *promotion) settle(ctx context.Context) error {
 	since := map[inspect.PartitionID]time.Time{}
 	for {
 		asked := time.Now()
-		logs, err := p.m.describe(ctx, p.following)
+		pairs, err := p.m.describe(ctx, p.following)
 		if err != nil && (len(waits) == 0 || time.Since(asked) > quietFor || ctx.Err() == nil) {
 			return err
 		} else if err != nil {
 			break // the timeout has interrupted an ordinary look
 		}
-		p.logs, waits = logs, nil
-		for _, there := range flatten(logs.there) {
-			id := there.ID()
-			if end, seen := p.ends[id]; !seen || end != there.End {
-				p.ends[id], since[id] = there.End, time.Now()
+		p.pairs, waits = pairs, nil
+		for _, g := range pairs {
+			id := g.ID()
+			if end, seen := p.ends[id]; !seen || end != g.there.End {
+				p.ends[id], since[id] = g.there.End, time.Now()
 			}
-			text, err := p.waitsFor(there)
+			text, err := g.waitsFor()
 			if err != nil {
 				return err
 			} else if text == "" && asked.Sub(since[id]) < quietFor {
@@ -290,24 +274,25 @@ func (p *promotion) compare(ctx context.Context) error {
 	if err := cmp.Or(m.Reload(ctx), p.choose(ctx)); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(p.following, func(name string) bool { return !slices.Contains(before, name) }) {
-		return exit.Failed("repeat the command", "a new topic matches the patterns; nothing was promoted")
+	if !slices.Equal(p.following, before) || slices.ContainsFunc(p.pairs, func(g *pair) bool {
+		t, _ := m.Topic(g.record.Topic)
+		return t.TopicID != g.here.TopicID
+	}) {
+		return exit.Failed("repeat the command", "the topics here have changed during the wait; nothing was promoted")
 	}
 	if err := p.checkShapes(ctx); err != nil {
 		return err
 	}
-	compacted, err := m.compacted(ctx, p.logs)
+	pairs, err := m.comparable(ctx, p.following)
 	if err != nil {
 		return err
 	}
-	differing, err := eachLog(ctx, flatten(p.logs.there), func(ctx context.Context, there Log) (*string, error) {
-		here, _ := p.logs.copyOf(there)
-		r, err := committed.CompareTail(ctx, m.here.side(here, tailBytes), m.Source.side(there, tailBytes),
-			committed.Options{To: there.End, Compacted: compacted[there.Topic], PlainBytesMax: batchBytesMax})
-		if r.Difference == committed.None {
+	differing, err := eachLog(ctx, pairs, func(ctx context.Context, g *pair) (*string, error) {
+		offset, err := g.diverged(ctx)
+		if offset < 0 {
 			return nil, err
 		}
-		return new(fmt.Sprintf("%s at offset %d", there.ID(), r.Offset)), nil
+		return new(fmt.Sprintf("%s at offset %d", g.ID(), offset)), nil
 	})
 	if len(differing) > 0 {
 		return exit.Failed(fixDiverged, "nothing was promoted, because the source has other records: %s",
@@ -316,7 +301,7 @@ func (p *promotion) compare(ctx context.Context) error {
 	return err
 }
 
-// write names each topic by the id that its records were read from.
+// write names each topic by its id, so that the controller refuses one that was copied again since the checks.
 func (p *promotion) write(ctx context.Context) error {
 	m := p.m
 	req := &controllerv1.PromoteTopicsRequest{
@@ -324,9 +309,6 @@ func (p *promotion) write(ctx context.Context) error {
 	}
 	for _, name := range p.following {
 		t, _ := m.Topic(name)
-		if read := p.logs.here[name]; len(read) > 0 {
-			t.TopicID = read[0].TopicID
-		}
 		req.Topics = append(req.Topics, &controllerv1.KnownTopic{Name: name, TopicId: t.TopicID.Bytes()})
 	}
 	if len(req.Topics) == 0 {
@@ -357,10 +339,7 @@ func (p *promotion) awaitBrokers(ctx context.Context) error {
 // report reads where the partitions end, and what the source has got since.
 func (p *promotion) report(ctx context.Context, r *Promotion) error {
 	m := p.m
-	if err := m.Reload(ctx); err != nil {
-		return err
-	}
-	here, err := m.Here(ctx)
+	here, err := m.readHere(ctx)
 	if err != nil {
 		return err
 	}
@@ -394,7 +373,7 @@ func (p *promotion) fences(ctx context.Context) []string {
 	commands, src := []string{}, p.m.Source
 	acls, err := src.ACLs(ctx)
 	if err != nil {
-		p.m.Warnings = append(p.m.Warnings, err.Error())
+		p.m.warn("%v", err)
 	}
 	for _, name := range p.topics {
 		covering := slices.DeleteFunc(slices.Clone(acls), func(a fsm.ACL) bool { return !coversTopic(a, name) })

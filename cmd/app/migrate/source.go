@@ -15,13 +15,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/mirror/source"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/viabroker"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
 // Source is the cluster that a mirror copies. None of its clients creates a topic by asking for it.
@@ -46,7 +46,7 @@ func OpenSource(ctx context.Context, path string, cfg inspect.Config) (*Source, 
 	cfg.Credentials, cfg.ClusterID = config.Client{SASL: settings.SASL, BrokerTLS: settings.TLS}, ""
 	first := newLogs("the source", settings.Bootstrap, cfg)
 	defer first.Close()
-	resp, err := first.Request(ctx, anyBroker, &kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{}})
+	resp, err := first.Request(ctx, source.AnyBroker, &kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{}})
 	if err != nil {
 		return nil, exit.Failed("check that the source runs, and the keys in "+path,
 			"the source at %s: %w", strings.Join(settings.Bootstrap, ", "), err)
@@ -88,16 +88,10 @@ func (s *Source) listACLs(ctx context.Context) (list []fsm.ACL, _ error) {
 		},
 	})
 	for _, e := range resp.GetEntries() {
-		list = append(list, aclOf(e))
+		acl, _ := fsm.ACLFromProto(e) // only an id can be invalid, and there is none
+		list = append(list, acl)
 	}
 	return list, err
-}
-
-func aclOf(e *metadatav1.AccessControlEntry) fsm.ACL {
-	return fsm.ACL{
-		ResourceType: e.GetResourceType(), ResourceName: e.GetResourceName(), PatternType: e.GetPatternType(),
-		Principal: e.GetPrincipal(), Host: e.GetHost(), Operation: e.GetOperation(), Permission: e.GetPermission(),
-	}
 }
 
 // IsFence reports whether an ACL has the form with which an operator stops the producers of a topic on the source.

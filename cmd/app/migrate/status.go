@@ -107,16 +107,15 @@ type Gaps struct {
 }
 
 func (m *Mirror) gaps(ctx context.Context) (*Gaps, error) {
-	uncopied, err := m.uncopiedTopics(ctx)
+	copied, uncopied, err := m.selectTopics(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
 	g := &Gaps{Topics: slices.DeleteFunc(uncopied, inspect.TopicIn(m.Image))} // the brokers report a name that is taken
-	all, _ := m.selectTopics(nil, nil)                                        // only a pattern can fail
-	if g.LateWrites, err = m.LateWrites(ctx, all); err != nil {
+	if g.LateWrites, err = m.lateWrites(ctx, copied, nil); err != nil {
 		return nil, err
 	}
-	g.Groups = m.unseenGroups(ctx, slices.DeleteFunc(all, func(name string) bool { return !m.Image.IsMirrored(name) }))
+	g.Groups = m.unseenGroups(ctx, slices.DeleteFunc(copied, func(name string) bool { return !m.Image.IsMirrored(name) }))
 	return g, nil
 }
 
@@ -124,7 +123,7 @@ func (m *Mirror) gaps(ctx context.Context) (*Gaps, error) {
 func (m *Mirror) health(ctx context.Context) map[int32]*quorumv1.HealthReport {
 	reports, err := m.Cluster.HealthReports(ctx)
 	if err != nil {
-		m.Warnings = append(m.Warnings, "cannot read the health reports of the brokers: "+client.Reason(err))
+		m.warn("cannot read the health reports of the brokers: %s", client.Reason(err))
 	}
 	return reports
 }
@@ -151,30 +150,33 @@ func (m *Mirror) uncopiedTopics(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// selectTopics returns the mirror's topics and the other names that match a pattern, sorted. No pattern selects all.
-func (m *Mirror) selectTopics(patterns, names []string) ([]string, error) {
+// selectTopics returns the mirror's topics that match a pattern, and those of uncopiedTopics if m has a source. Both
+// lists are sorted. No pattern selects all.
+func (m *Mirror) selectTopics(ctx context.Context, patterns []string) (copied, uncopied []string, err error) {
 	for t := range m.Image.TopicMirrors() {
 		if _, ok := m.Topic(t.Topic); ok {
-			names = append(names, t.Topic)
+			copied = append(copied, t.Topic)
 		}
 	}
-	var chosen []string
+	if m.Source != nil {
+		if uncopied, err = m.uncopiedTopics(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+	var tests []func(string) bool
 	for _, text := range patterns {
 		matches, err := pattern.Compile(text)
-		if err != nil {
-			return nil, exit.Usage("pass topic names, or regular expressions such as 'billing-.*'", "%w", err)
-		}
-		found := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !matches(name) })
-		if chosen = append(chosen, found...); len(found) == 0 {
-			return nil, exit.Failed("a pattern must match the whole name; `skiff topic list` shows the topics",
+		if tests = append(tests, matches); err != nil {
+			return nil, nil, exit.Usage("pass topic names, or regular expressions such as 'billing-.*'", "%w", err)
+		} else if !slices.ContainsFunc(copied, matches) && !slices.ContainsFunc(uncopied, matches) {
+			return nil, nil, exit.Failed("a pattern must match the whole name; `skiff topic list` shows the topics",
 				"no topic of mirror %s matches %q", m.Name, text)
 		}
 	}
-	if len(patterns) == 0 {
-		return names, nil
+	other := func(name string) bool {
+		return len(tests) > 0 && !slices.ContainsFunc(tests, func(matches func(string) bool) bool { return matches(name) })
 	}
-	slices.Sort(chosen)
-	return slices.Compact(chosen), nil
+	return slices.DeleteFunc(copied, other), slices.DeleteFunc(uncopied, other), nil
 }
 
 // unseenGroups returns the mirror's groups that have offsets for the topics on the source, and do not exist here.
@@ -203,7 +205,7 @@ func (m *Mirror) unseenGroups(ctx context.Context, topics []string) []string {
 		err = fetched.Error()
 	}
 	if err != nil {
-		m.Warnings = append(m.Warnings, "cannot compare the groups of both sides: "+err.Error())
+		m.warn("cannot compare the groups of both sides: %v", err)
 	}
 	return unseen
 }

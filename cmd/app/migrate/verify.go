@@ -15,6 +15,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/mirror/committed"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 )
 
 // keysMax bounds the keys of one partition that are in memory, at about 50 bytes each. More keys need more passes.
@@ -37,6 +38,8 @@ type Verified struct {
 	To   int64 `json:"to"`
 	// Equal counts the equal records.
 	Equal int64 `json:"equal_records"`
+	// NotCompared counts the source's offsets outside of that range: not copied yet, undecided, or deleted here.
+	NotCompared int64 `json:"offsets_not_compared"`
 	// Difference is empty, or the first one, which is at Offset.
 	Difference string `json:"difference,omitempty"`
 	Offset     *int64 `json:"offset,omitempty"`
@@ -47,15 +50,14 @@ type Verified struct {
 func (m *Mirror) Verify(
 	ctx context.Context, patterns []string, since time.Time, progress func(done, total int),
 ) ([]Verified, error) {
-	topics, err := m.selectTopics(patterns, nil)
+	topics, uncopied, err := m.selectTopics(ctx, patterns)
+	if len(uncopied) > 0 {
+		m.warn("these topics are not compared, because the mirror has not copied them: %s", human.List(uncopied))
+	}
 	if err != nil || len(topics) == 0 {
 		return []Verified{}, err
 	}
-	p, err := m.describe(ctx, topics)
-	if err != nil {
-		return nil, err
-	}
-	compacted, err := m.compacted(ctx, p)
+	pairs, err := m.comparable(ctx, topics)
 	var starts kadm.ListedOffsets
 	if !since.IsZero() && err == nil {
 		starts, err = m.Source.Admin.ListOffsetsAfterMilli(ctx, since.UnixMilli(), topics...)
@@ -63,84 +65,68 @@ func (m *Mirror) Verify(
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range topics {
-		if p.there[name] == nil {
-			m.Warnings = append(m.Warnings, "topic "+name+" is not compared, because the source has deleted it")
+	for _, p := range pairs {
+		if p.number == 0 && p.replaced() {
+			m.warn("the source has deleted the topic %s that was copied", p.record.Topic)
 		}
 	}
 	var done atomic.Int32
-	all := flatten(p.there)
-	return eachLog(ctx, all, func(ctx context.Context, there Log) (*Verified, error) {
-		defer func() { progress(int(done.Add(1)), len(all)) }()
-		here, _ := p.copyOf(there)
-		c := comparison{
-			logs: [2]*Logs{m.here, m.Source.Logs}, of: [2]Log{here, there},
-			promoted: !m.Image.IsMirrored(there.Topic), compacted: compacted[there.Topic],
+	return eachLog(ctx, pairs, func(ctx context.Context, p *pair) (*Verified, error) {
+		defer func() { progress(int(done.Add(1)), len(pairs)) }()
+		from := int64(0)
+		if start, ok := starts.Lookup(p.record.Topic, p.number); ok && start.Err == nil && !p.compacted {
+			from = start.Offset
 		}
-		if start, ok := starts.Lookup(there.Topic, there.Number); ok && start.Err == nil && !c.compacted {
-			c.since = start.Offset
-		}
-		v, err := c.run(ctx)
+		v, err := p.verify(ctx, from)
 		for tries := 0; tries < 3 && errors.Is(err, kerr.OffsetOutOfRange); tries++ { // retention has moved a start
-			if err = cmp.Or(c.refresh(ctx, 0), c.refresh(ctx, 1)); err == nil {
-				v, err = c.run(ctx)
+			if err = p.refresh(ctx); err == nil {
+				v, err = p.verify(ctx, from)
 			}
 		}
 		return &v, err
 	})
 }
 
-// comparison is one partition on both sides. Index 0 is this cluster.
-type comparison struct {
-	logs                [2]*Logs
-	of                  [2]Log
-	promoted, compacted bool
-	since               int64
+// sides returns readers for a whole log, first that of this cluster.
+func (p *pair) sides() (here, there committed.Side) {
+	return p.m.here.side(p.here, scanBytes), p.m.Source.side(p.there, scanBytes)
 }
 
-func (c *comparison) side(i int) committed.Side { return c.logs[i].side(c.of[i], scanBytes) }
-
-// refresh reads the offsets of a side again.
-func (c *comparison) refresh(ctx context.Context, i int) error {
-	g := c.of[i]
-	if g.Topic == "" { // the partition does not exist here
-		return nil
-	}
-	logs, err := c.logs[i].Describe(ctx, []string{g.Topic})
-	if int(g.Number) < len(logs[g.Topic]) {
-		c.of[i] = logs[g.Topic][g.Number]
-	}
-	return err
+// refresh reads the offsets again.
+func (p *pair) refresh(ctx context.Context) error {
+	return cmp.Or(p.m.here.refresh(ctx, &p.here), p.m.Source.refresh(ctx, &p.there))
 }
 
-func (c *comparison) run(ctx context.Context) (v Verified, err error) {
-	here, there := c.of[0], c.of[1]
-	end := there.Stable
-	if c.promoted { // the source may end with markers where this cluster has its own records
-		last, _, err := c.logs[1].lastRecord(ctx, there, 0)
-		if end = last + 1; err != nil {
+func (p *pair) verify(ctx context.Context, from int64) (v Verified, err error) {
+	here, there, promoted := p.here, p.there, p.record.Promoted
+	from, end, high := max(from, there.Start), there.Stable, there.High
+	if promoted { // the source may end with markers where this cluster has its own records
+		last, _, err := p.m.Source.lastRecord(ctx, there, 0)
+		if end, high = last+1, last+1; err != nil {
 			return v, err
 		}
 	}
-	o := committed.Options{From: max(c.since, here.Start, there.Start), PlainBytesMax: batchBytesMax}
+	o := committed.Options{From: max(from, here.Start), PlainBytesMax: batchBytesMax}
 	o.To = max(min(here.Stable, end), o.From)
-	v = Verified{Topic: there.Topic, Partition: there.Number, From: o.From, To: o.To}
-	r, err := committed.Compare(ctx, c.side(0), c.side(1), o)
+	v = Verified{Topic: p.record.Topic, Partition: p.number, From: o.From, To: o.To}
+	v.NotCompared = max(high-from-(o.To-o.From), 0)
+	ours, theirs := p.sides()
+	r, err := committed.Compare(ctx, ours, theirs, o)
 	v.Equal, v.Difference = r.Equal, []string{"", Changed, OnlyHere, OnlyThere}[r.Difference]
-	if err == nil && c.compacted && r.Difference > committed.Changed { // each side compacts at its own pace
+	if err == nil && p.compacted && r.Difference > committed.Changed { // each side compacts at its own pace
 		rest := o
 		rest.From, rest.Compacted = r.Offset, true
-		r, err = committed.Compare(ctx, c.side(0), c.side(1), rest)
+		r, err = committed.Compare(ctx, ours, theirs, rest)
 		if v.Equal, v.Difference = v.Equal+r.Equal, Changed; r.Difference == committed.None && err == nil {
-			r.Offset, v.Difference, err = c.compareKeys(ctx, o, keysMax)
+			r.Offset, v.Difference, err = p.compareKeys(ctx, o, keysMax)
 		}
 	}
 	switch {
 	case v.Difference != "":
 		v.Offset = &r.Offset
-	case c.promoted && end > o.To:
+	case promoted && end > o.To:
 		v.Difference, v.Offset = OnlyThere, new(end-1)
-	case !c.promoted && here.Stable > there.End:
+	case !promoted && here.Stable > there.End:
 		v.Difference, v.Offset = OnlyHere, &there.End
 	}
 	return v, err
@@ -178,18 +164,18 @@ func (s *keySet) add(side int, r recordbatch.Record) {
 }
 
 // compareKeys returns the first record that is the last value of its key on only one side.
-func (c *comparison) compareKeys(
+func (p *pair) compareKeys(
 	ctx context.Context, o committed.Options, limit int,
 ) (first int64, difference string, _ error) {
 	for s := (keySet{limit: limit}); ; s.low = s.high + 1 {
 		s.high, s.last = math.MaxUint64, map[uint64][2]int64{}
-		if err := c.differingKeys(ctx, o, &s); err != nil {
+		if err := p.differingKeys(ctx, o, &s); err != nil {
 			return 0, "", err
 		}
 		for _, offsets := range s.last {
 			at, kind := offsets[1], OnlyThere
 			switch {
-			case offsets[0] < 0 && c.promoted && c.of[0].End > o.To:
+			case offsets[0] < 0 && p.record.Promoted && p.here.End > o.To:
 				continue // a tombstone that was produced here may be gone already
 			case offsets[1] < 0:
 				at, kind = offsets[0], NotDeleted
@@ -208,24 +194,23 @@ func (c *comparison) compareKeys(
 
 // differingKeys fills s with the keys whose last values differ. It leaves out those with a record after o.To, because
 // that lets a side remove the earlier ones. It reads the end of each side last, since compaction goes on meanwhile.
-func (c *comparison) differingKeys(ctx context.Context, o committed.Options, s *keySet) error {
-	for i := range 2 {
-		if err := committed.Records(ctx, c.side(i), o, func(r recordbatch.Record) { s.add(i, r) }); err != nil {
+func (p *pair) differingKeys(ctx context.Context, o committed.Options, s *keySet) error {
+	here, there := p.sides()
+	for i, side := range []committed.Side{here, there} {
+		if err := committed.Records(ctx, side, o, func(r recordbatch.Record) { s.add(i, r) }); err != nil {
 			return err
 		}
 	}
 	maps.DeleteFunc(s.last, func(_ uint64, offsets [2]int64) bool { return offsets[0] == offsets[1] })
-	for i := 0; i < 2 && len(s.last) > 0; i++ {
-		if err := c.refresh(ctx, i); err != nil {
-			return err
-		}
-		later := committed.Options{From: o.To, To: c.of[i].Stable, PlainBytesMax: batchBytesMax}
-		err := committed.Records(ctx, c.side(i), later, func(r recordbatch.Record) {
-			delete(s.last, maphash.Bytes(keySeed, r.Key))
-		})
-		if err != nil {
-			return err
-		}
+	if len(s.last) == 0 {
+		return nil
+	} else if err := p.refresh(ctx); err != nil {
+		return err
 	}
-	return nil
+	forget := func(side committed.Side, end int64) error {
+		return committed.Records(ctx, side, committed.Options{From: o.To, To: end, PlainBytesMax: batchBytesMax},
+			func(r recordbatch.Record) { delete(s.last, maphash.Bytes(keySeed, r.Key)) })
+	}
+	here, there = p.sides()
+	return cmp.Or(forget(here, p.here.Stable), forget(there, p.there.Stable))
 }

@@ -39,7 +39,7 @@ func TestKeysAreComparedInPasses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := comparison{logs: [2]*Logs{l, l}, of: [2]Log{logs["here"][0], logs["there"][0]}}
+		c := pair{m: &Mirror{here: l, Source: &Source{Logs: l}}, here: logs["here"][0], there: logs["there"][0]}
 		o := committed.Options{To: keys, PlainBytesMax: batchBytesMax}
 		if at, kind, err := c.compareKeys(t.Context(), o, 8); at != kept || kind != NotDeleted || err != nil {
 			t.Errorf("got %q at offset %d: %v", kind, at, err)

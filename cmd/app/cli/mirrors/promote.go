@@ -95,7 +95,8 @@ func verifyCommand(t *tool) *cobra.Command {
 		Use: "verify NAME [RE...]", Short: "Read both sides of a mirror, and compare their records",
 		Args: session.AtLeastOneArg,
 		Long: `Read the mirror's topics on both sides, and compare their committed records. Print the first
-difference of each partition, and exit with 10 if there is one.
+difference of each partition, and exit with 10 if there is one. "not compared" counts the source's
+offsets that are not copied yet, undecided, or already deleted here.
 
 A promoted topic is compared up to the source's end. A compacted topic must have the same last value
 for each key. --timeout (60s) limits each request, and not the command.`,
@@ -125,17 +126,18 @@ for each key. --timeout (60s) limits each request, and not the command.`,
 
 // printVerified has a row for each topic, and below it the differences.
 func (t *tool) printVerified(cmd *cobra.Command, list []migrate.Verified) error {
-	table, differing := output.Rows{Head: []string{"topic", "partitions", "equal records", "differences"}}, 0
+	table := output.Rows{Head: []string{"topic", "partitions", "equal records", "differences", "not compared"}}
+	differing := 0
 	for rest := list; len(rest) > 0; {
 		var notes []string
-		topic, partitions, equal := rest[0].Topic, 0, int64(0)
+		topic, partitions, equal, left := rest[0].Topic, 0, int64(0), int64(0)
 		for ; len(rest) > 0 && rest[0].Topic == topic; rest = rest[1:] {
-			if partitions, equal = partitions+1, equal+rest[0].Equal; rest[0].Difference != "" {
+			if partitions, equal, left = partitions+1, equal+rest[0].Equal, left+rest[0].NotCompared; rest[0].Difference != "" {
 				notes = append(notes, fmt.Sprintf("%s-%d at offset %d: %s",
 					topic, rest[0].Partition, *rest[0].Offset, rest[0].Difference))
 			}
 		}
-		table.Add(topic, partitions, human.Number(equal), len(notes))
+		table.Add(topic, partitions, human.Number(equal), len(notes), human.Number(left))
 		for _, note := range notes {
 			table.Note(note)
 		}
