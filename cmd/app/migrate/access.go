@@ -29,7 +29,7 @@ type Access struct {
 func (s *Source) Access(ctx context.Context, acls, quotas bool) (Access, error) {
 	a, state, scope := Access{Fences: map[fsm.ACL]bool{}}, manifest.NewState(), manifest.Scope{}
 	if acls {
-		list, err := s.listACLs(ctx)
+		list, err := s.acls(ctx)
 		if errors.Is(err, kerr.SecurityDisabled) {
 			a.Notes = append(a.Notes, "the source has no authorizer, so the ACLs here stay as they are")
 		} else if scope.Kinds = append(scope.Kinds, manifest.ACLs); err != nil {

@@ -37,7 +37,7 @@ const (
 	requestBytesDefault = 100 << 20
 )
 
-// Check is what a move from the source would meet.
+// Check describes the source, and what stands in the way of a move.
 type Check struct {
 	// Server names the software. Topics, Partitions and SizeBytes cover the selected topics, without their followers.
 	Server     string `json:"server"`
@@ -287,7 +287,7 @@ func (c *Check) checkGroupType(id, kind string) bool {
 
 // checkSecurity counts what the brokers do not copy.
 func (s *Source) checkSecurity(ctx context.Context, c *Check) {
-	acls, err := s.listACLs(ctx)
+	acls, err := s.acls(ctx)
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		c.add(ByHand, "the login may not describe the cluster, so the source may hide topics and groups from it")
 	}

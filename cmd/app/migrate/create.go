@@ -3,6 +3,7 @@ package migrate
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
@@ -183,9 +185,9 @@ func checkFits(needed int64, reports map[int32]*quorumv1.HealthReport) *exit.Err
 
 // checkACLs fails if the copied records would be open to more principals than on the source.
 func (m *Mirror) checkACLs(ctx context.Context, names []string, reports map[int32]*quorumv1.HealthReport) *exit.Error {
-	acls, err := m.Source.ACLs(ctx)
-	if err != nil {
-		return exit.Failed("give the user of --source-config Describe on the cluster", "%w", err)
+	acls, err := m.Source.acls(ctx)
+	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+		return exit.Failed("give the user of --source-config Describe on the cluster", "read the source's ACLs: %w", err)
 	}
 	acls = slices.DeleteFunc(acls, func(a fsm.ACL) bool {
 		return IsFence(a) || !slices.ContainsFunc(names, func(name string) bool { return coversTopic(a, name) })
@@ -213,12 +215,12 @@ func (m *Mirror) checkACLs(ctx context.Context, names []string, reports map[int3
 
 // FirstProblems waits until each active broker has reached the source of a new mirror, or has reported why it cannot.
 func (m *Mirror) FirstProblems(ctx context.Context) ([]inspect.MirrorProblem, error) {
-	limited, cancel := context.WithTimeout(ctx, m.Cluster.Config().Timeout)
+	ctx, cancel := context.WithTimeout(ctx, m.Cluster.Config().Timeout+firstReportsTimeout)
 	defer cancel()
-	if err := m.Reload(limited); err != nil {
+	if err := m.Reload(ctx); err != nil {
 		return nil, err
 	}
-	reports, silent := m.awaitReports(ctx, func(h *quorumv1.BrokerHealth) bool {
+	_, silent := m.awaitReports(ctx, func(h *quorumv1.BrokerHealth) bool {
 		return slices.ContainsFunc(h.GetMirrors(), func(h *quorumv1.MirrorHealth) bool {
 			return h.GetName() == m.Name && (h.GetContactAgeMs() >= 0 || len(h.GetProblems()) > 0)
 		})
@@ -226,7 +228,7 @@ func (m *Mirror) FirstProblems(ctx context.Context) ([]inspect.MirrorProblem, er
 	if len(silent) > 0 {
 		m.warn("brokers %s have not reached the source yet; watch `skiff mirror status`", human.List(silent))
 	}
-	return m.summary(reports).Problems, nil
+	return m.summary(ctx).Problems, nil
 }
 
 // awaitReports waits briefly until the report of each active broker passes a test. silent lists the others.

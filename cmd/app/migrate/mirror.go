@@ -65,19 +65,21 @@ func (m *Mirror) Close() {
 	}
 }
 
-// readHere returns the reader of this cluster's partitions.
-func (m *Mirror) readHere(ctx context.Context) (*Logs, error) {
-	if m.here != nil {
-		return m.here, nil
+// describeHere is [Logs.Describe] in this cluster. Its first call sets m.here.
+func (m *Mirror) describeHere(ctx context.Context, topics []string) (map[string][]Log, error) {
+	if m.here == nil {
+		_, err := m.Cluster.WithAdminAt(ctx, m.Image, func(_ context.Context, a *inspect.Admin) error {
+			cfg := m.Cluster.Config()
+			cfg.ClusterID = m.Image.ClusterID()
+			servers, _ := a.Kafka.OptValue(kgo.SeedBrokers).([]string)
+			m.here = newLogs("this cluster", servers, cfg)
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
 	}
-	_, err := m.Cluster.WithAdminAt(ctx, m.Image, func(_ context.Context, a *inspect.Admin) error {
-		cfg := m.Cluster.Config()
-		cfg.ClusterID = m.Image.ClusterID()
-		servers, _ := a.Kafka.OptValue(kgo.SeedBrokers).([]string)
-		m.here = newLogs("this cluster", servers, cfg)
-		return nil
-	})
-	return m.here, err
+	return m.here.Describe(ctx, topics)
 }
 
 // Topic returns the record of a topic that follows this mirror, or that was promoted from it and still exists.

@@ -33,11 +33,7 @@ func (m *Mirror) describe(ctx context.Context, topics []string) (pairs []*pair, 
 	if len(topics) == 0 {
 		return nil, nil
 	}
-	logs, err := m.readHere(ctx)
-	if err != nil {
-		return nil, err
-	}
-	here, err := logs.Describe(ctx, topics)
+	here, err := m.describeHere(ctx, topics)
 	if err != nil {
 		return nil, err
 	}

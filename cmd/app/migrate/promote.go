@@ -3,11 +3,14 @@ package migrate
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
@@ -29,7 +32,7 @@ const (
 	fixDiverged = "--source-lost keeps the copy as it is; if you delete the topic here, the mirror copies it again"
 )
 
-// The steps of a promotion, in order. The first two are skipped without a source.
+// The steps of a promotion after the first checks, in order. The first two need a source, and are not in a dry run.
 const (
 	StepWait    = "wait for the last records"
 	StepCompare = "compare the last records"
@@ -119,7 +122,7 @@ func (p *promotion) prepare(ctx context.Context) (err error) {
 	if err := p.choose(ctx); err != nil || len(p.following) == 0 {
 		return err
 	}
-	health := m.summary(m.health(ctx))
+	health := m.summary(ctx)
 	for _, problem := range health.Problems {
 		stopped := problem.Cause >= quorumv1.MirrorCause_MIRROR_CAUSE_DIVERGED &&
 			problem.Cause <= quorumv1.MirrorCause_MIRROR_CAUSE_BAD_BATCH
@@ -339,11 +342,7 @@ func (p *promotion) awaitBrokers(ctx context.Context) error {
 // report reads where the partitions end, and what the source has got since.
 func (p *promotion) report(ctx context.Context, r *Promotion) error {
 	m := p.m
-	here, err := m.readHere(ctx)
-	if err != nil {
-		return err
-	}
-	logs, err := here.Describe(ctx, p.topics)
+	logs, err := m.describeHere(ctx, p.topics)
 	if err != nil {
 		return err
 	}
@@ -352,7 +351,7 @@ func (p *promotion) report(ctx context.Context, r *Promotion) error {
 		if m.Source != nil {
 			return end, nil
 		}
-		offset, ms, err := here.lastRecord(ctx, g, 0)
+		offset, ms, err := m.here.lastRecord(ctx, g, 0)
 		if offset >= 0 {
 			end.LastOffset, end.LastTime = &offset, human.Time(time.UnixMilli(ms))
 		}
@@ -371,9 +370,9 @@ func (p *promotion) report(ctx context.Context, r *Promotion) error {
 // fences leaves out a topic without an ACL. With allow.everyone.if.no.acl.found, its first one would stop all readers.
 func (p *promotion) fences(ctx context.Context) []string {
 	commands, src := []string{}, p.m.Source
-	acls, err := src.ACLs(ctx)
-	if err != nil {
-		p.m.warn("%v", err)
+	acls, err := src.acls(ctx)
+	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+		p.m.warn("cannot suggest fences, because the source does not list its ACLs: %v", err)
 	}
 	for _, name := range p.topics {
 		covering := slices.DeleteFunc(slices.Clone(acls), func(a fsm.ACL) bool { return !coversTopic(a, name) })

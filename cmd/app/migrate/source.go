@@ -6,12 +6,9 @@ package migrate
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -71,16 +68,8 @@ func (s *Source) Close() {
 	}
 }
 
-// ACLs returns all ACLs of the source, without ids. A source without an authorizer has none.
-func (s *Source) ACLs(ctx context.Context) ([]fsm.ACL, error) {
-	list, err := s.listACLs(ctx)
-	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
-		return nil, fmt.Errorf("read the ACLs of the source: %w", err)
-	}
-	return list, nil
-}
-
-func (s *Source) listACLs(ctx context.Context) (list []fsm.ACL, _ error) {
+// acls returns all ACLs of the source, without ids. Without an authorizer it fails with kerr.SecurityDisabled.
+func (s *Source) acls(ctx context.Context) (list []fsm.ACL, _ error) {
 	const anything = 1 // the value of ANY in each of Kafka's enums
 	resp, err := viabroker.Client{Kafka: s.Kafka}.ListAcls(ctx, &controllerv1.ListAclsRequest{
 		Filter: &controllerv1.AclFilter{

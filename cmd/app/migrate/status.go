@@ -12,7 +12,6 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/pattern"
-	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
@@ -50,7 +49,7 @@ func Statuses(
 		return r, err
 	}
 	r.Value = []Status{}
-	for _, s := range inspect.Mirrors(m.Image, m.health(ctx)) {
+	for _, s := range m.summaries(ctx) {
 		if name == "" || name == s.Name {
 			r.Value = append(r.Value,
 				Status{s.Name, stateOf(s), s.SourceClusterID, s.Topics, s.ExcludeTopics, s.Groups, s.BytesPerSecond, s, nil})
@@ -60,21 +59,20 @@ func Statuses(
 		return r, exit.Failed("skiff mirror status", "mirror %q does not exist", name)
 	}
 	if open != nil && len(r.Value) > 0 {
-		m.Source, err = open(ctx)
+		if m.Source, err = open(ctx); err != nil {
+			m.warn("the source is not compared: %v", err)
+		}
 		defer m.Source.Close()
 	}
-	for i := 0; i < len(r.Value) && m.Source != nil && err == nil; i++ {
+	for i := 0; i < len(r.Value) && m.Source != nil; i++ {
 		if err = m.use(m.Image, r.Value[i].Name); err == nil {
 			r.Value[i].Gaps, err = m.gaps(ctx)
 		} else if name != "" {
 			return r, err
-		} else {
-			m.warn("%v", err)
-			err = nil
 		}
-	}
-	if err != nil {
-		m.warn("the source is not compared: %v", err)
+		if err != nil {
+			m.warn("the source is not compared: %v", err)
+		}
 	}
 	r.Warnings = m.Warnings
 	return r, nil
@@ -119,17 +117,17 @@ func (m *Mirror) gaps(ctx context.Context) (*Gaps, error) {
 	return g, nil
 }
 
-// health returns the brokers' reports. It warns if it cannot read them.
-func (m *Mirror) health(ctx context.Context) map[int32]*quorumv1.HealthReport {
+// summaries merges the brokers' reports for each mirror. It warns if it cannot read them.
+func (m *Mirror) summaries(ctx context.Context) []inspect.Mirror {
 	reports, err := m.Cluster.HealthReports(ctx)
 	if err != nil {
 		m.warn("cannot read the health reports of the brokers: %s", client.Reason(err))
 	}
-	return reports
+	return inspect.Mirrors(m.Image, reports)
 }
 
-func (m *Mirror) summary(reports map[int32]*quorumv1.HealthReport) inspect.Mirror {
-	all := inspect.Mirrors(m.Image, reports)
+func (m *Mirror) summary(ctx context.Context) inspect.Mirror {
+	all := m.summaries(ctx)
 	return all[slices.IndexFunc(all, func(s inspect.Mirror) bool { return s.Name == m.Name })]
 }
 

@@ -17,7 +17,7 @@ import (
 func checkCommand(t *tool) *cobra.Command {
 	topics, excluded := patternFlag{text: ".*"}, patternFlag{}
 	cmd := &cobra.Command{
-		Use: "check", Short: "Show what a move from another cluster would meet", Args: session.NoArgs,
+		Use: "check", Short: "Show what blocks a move from another cluster", Args: session.NoArgs,
 		Long: `Show what blocks a move from the source, what must be done by hand, and what will differ. The command only
 reads, and needs no Skiff cluster. Use the login that the brokers will use, so that it checks their rights.
 
@@ -61,9 +61,7 @@ func (t *tool) printCheck(cmd *cobra.Command, c migrate.Check) error {
 	}
 	err := output.Print(cmd.OutOrStdout(), t.Format, c, table)
 	if err == nil && slices.ContainsFunc(c.Findings, func(f migrate.Finding) bool { return f.Kind == migrate.Blocks }) {
-		return &exit.Error{
-			Code: exit.CodeUnhealthy, Cause: "something blocks the move", Fix: "remove the causes, and check again",
-		}
+		return unhealthy("remove the causes, and check again", "something blocks the move")
 	}
 	return err
 }
