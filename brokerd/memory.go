@@ -9,7 +9,7 @@ type Budgets struct {
 	Requests int64
 	// Answers limits the responses that clients have not read yet.
 	Answers int64
-	// Replication limits the responses that this broker receives as a follower. Mirrors get as much again, or
+	// Replication limits the responses that this broker receives as a follower. Mirrors get as much again, and
 	// room for the largest batch.
 	Replication int64
 	// Groups limits the metadata and assignments of group members.

@@ -1,10 +1,11 @@
 // Package source is a mirror's client of the cluster that it copies: Apache Kafka 2.4 or later, or Skiff.
 //
 // It only sends requests that read. The responses are not trusted: each has a bound on its memory, and each new
-// connection must show the expected cluster id. It does not retry, except on a connection that the peer has closed.
+// connection must show the expected cluster id. It does not retry, except once if a shared connection fails.
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +46,7 @@ type Settings struct {
 	wire.Security
 }
 
-// Config configures a Cluster. All fields but ClusterID are required.
+// Config configures a Cluster. All fields but ClusterID and OwnResponseBytes are required.
 type Config struct {
 	// Settings is called for each new connection, so that a new password or certificate needs no restart.
 	Settings func() (Settings, error)
@@ -54,19 +55,24 @@ type Config struct {
 	ClientID  string
 	Dial      func(ctx context.Context, address string) (net.Conn, error)
 	Memory    *Memory
+	// OwnResponseBytes replaces the limit for a response without records on the connections of [Cluster.Connect]. There
+	// can be one for each broker, and all receive at once.
+	OwnResponseBytes int
 }
 
 // Memory bounds what all clusters that share it hold of responses.
 type Memory struct {
 	responseBytes, batchBytes int
-	records                   *semaphore.Weighted
+	// records counts bytes, and has room for at least two partitions. A partition with a larger batch, or with many
+	// aborted transactions, takes large instead. So a broker that stalls in a response does not hold all memory.
+	records, large *semaphore.Weighted
 }
 
-// NewMemory allows bytes for a response without records, and the same for the records of all fetches together.
-// batchBytes is the size of the largest record batch. It raises the second limit if necessary.
+// NewMemory allows bytes for a response without records, and the same for the records of all fetches together. It also
+// allows one batch of up to batchBytes.
 func NewMemory(bytes, batchBytes int) *Memory {
-	batchBytes = max(batchBytes, PartitionBytesMax)
-	return &Memory{bytes, batchBytes, semaphore.NewWeighted(int64(max(bytes, batchBytes)))}
+	records := semaphore.NewWeighted(int64(max(bytes, 2*PartitionBytesMax)))
+	return &Memory{bytes, max(batchBytes, PartitionBytesMax), records, semaphore.NewWeighted(1)}
 }
 
 // Cluster is a client of one cluster. It is safe for concurrent use.
@@ -124,30 +130,40 @@ func (c *Cluster) Request(ctx context.Context, broker int32, req kmsg.Request) (
 			return resp, err
 		}
 	}
-	fresh, err := c.Connect(ctx, broker)
+	fresh, err := c.connect(ctx, broker, c.cfg.Memory.responseBytes)
 	if err != nil {
 		return nil, err
 	}
 	resp, err := fresh.Request(ctx, req)
 	c.mu.Lock()
-	replaced := c.shared[broker]
+	var unused []*Conn
+	for id, old := range c.shared {
+		if _, known := c.addresses[id]; id == broker || !known && id != AnyBroker {
+			unused = append(unused, old)
+			delete(c.shared, id)
+		}
+	}
 	c.shared[broker] = fresh
 	c.mu.Unlock()
-	if replaced != nil {
-		replaced.Close()
+	for _, old := range unused {
+		old.Close()
 	}
 	return resp, err
 }
 
 // Connect opens a connection to a broker of [Cluster.Brokers], or to AnyBroker. The caller closes it.
-func (c *Cluster) Connect(ctx context.Context, broker int32) (conn *Conn, err error) {
+func (c *Cluster) Connect(ctx context.Context, broker int32) (*Conn, error) {
+	return c.connect(ctx, broker, cmp.Or(c.cfg.OwnResponseBytes, c.cfg.Memory.responseBytes))
+}
+
+func (c *Cluster) connect(ctx context.Context, broker int32, responseBytes int) (*Conn, error) {
 	settings, err := c.cfg.Settings()
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSettings, err)
 	}
 	err = fmt.Errorf("the source's metadata has no broker %d", broker)
 	for i, address := range c.candidates(broker, settings.Bootstrap) {
-		conn, failed := c.dial(ctx, address, settings.Security)
+		conn, failed := c.dial(ctx, address, settings.Security, responseBytes)
 		if failed == nil || errors.Is(failed, ErrWrongCluster) {
 			return conn, failed
 		}

@@ -16,7 +16,7 @@ import (
 // itemBytes is the memory that is assumed for a list item of a response. Most items are a broker id.
 const itemBytes = 64
 
-// Conn is a connection to one broker of the source. It is safe for concurrent use. Any error of a request closes it.
+// Conn is a connection to one broker of the source. It is safe for concurrent use. An error in I/O closes it.
 type Conn struct {
 	cluster *Cluster
 	conn    *wire.Conn
@@ -25,8 +25,8 @@ type Conn struct {
 	versions map[int16]int16
 }
 
-// dial connects, logs in, and checks the broker's version and cluster.
-func (c *Cluster) dial(ctx context.Context, address string, security wire.Security) (*Conn, error) {
+// dial connects, logs in, and checks the broker's version and cluster. bytes limits a response without records.
+func (c *Cluster) dial(ctx context.Context, address string, security wire.Security, bytes int) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	raw, err := c.cfg.Dial(ctx, address)
@@ -39,7 +39,6 @@ func (c *Cluster) dial(ctx context.Context, address string, security wire.Securi
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", address, err)
 	}
-	bytes := c.cfg.Memory.responseBytes
 	conn := &Conn{cluster: c, opened: time.Now(), versions: map[int16]int16{}, conn: wire.NewConn(nc, wire.Options{
 		ClientID: c.cfg.ClientID, Security: security, ResponseBytesMax: bytes, ResponseItemsMax: bytes / itemBytes,
 	})}
@@ -56,7 +55,9 @@ func (c *Conn) greet(ctx context.Context, address string) error {
 		return fmt.Errorf("%w; check security.protocol and the login", err)
 	}
 	for _, api := range resp.(*kmsg.ApiVersionsResponse).ApiKeys {
-		c.versions[api.ApiKey] = api.MaxVersion
+		if api.ApiKey >= 0 && api.ApiKey <= kmsg.MaxKey {
+			c.versions[api.ApiKey] = api.MaxVersion
+		}
 	}
 	// Before Kafka 2.4, the leader epoch in the metadata can be stale throughout a reassignment (KAFKA-9212).
 	if c.Version(kmsg.Metadata) < 9 || c.Version(kmsg.Fetch) < fetchByName {
@@ -121,7 +122,7 @@ func (c *Cluster) learn(resp *kmsg.MetadataResponse) error {
 	return nil
 }
 
-// brokersMax bounds the brokers of the source, and so the connections and goroutines of a mirror (I20).
+// brokersMax bounds the brokers of the source, and so the shared connections (I20).
 const brokersMax = 1000
 
 // Partition names a partition of the source.

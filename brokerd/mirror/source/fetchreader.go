@@ -5,11 +5,12 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"slices"
+	"math/bits"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/skiffmq/skiff/brokerd/mirror/committed"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
@@ -18,13 +19,15 @@ import (
 
 const (
 	// abortedMax bounds the aborted transactions of one partition. PartitionBytesMax holds far fewer.
-	abortedMax = 1 << 18
+	// More than abortedFew count as a large batch.
+	abortedMax, abortedFew = 1 << 18, 1 << 10
 	// nameBytesMax is the length of the longest topic name.
 	nameBytesMax = 249
 )
 
-// buffers holds the memory for the records of one partition.
-var buffers = sync.Pool{New: func() any { return new([]byte) }}
+// buffers holds the memory for the records of one partition. Those at index i have 1<<i bytes, up to PartitionBytesMax.
+// With one pool, a few bytes could hold a large buffer.
+var buffers [23]sync.Pool
 
 // fetchReader decodes a Fetch response of the version fetchByName or fetchByID while it arrives. kmsg would need all of
 // it in memory, and one huge batch would fail every partition. After the first error, the methods return zero values.
@@ -68,7 +71,12 @@ func (r *fetchReader) partition(ctx context.Context, visit func(committed.Fetche
 		failed = fmt.Errorf("%w: log start offset %d, last stable offset %d, high watermark %d",
 			wire.ErrMalformed, f.Start, f.Stable, f.High)
 	}
-	for n := r.length(); n > 0 && r.err == nil; n-- {
+	n := r.length()
+	large := n > abortedFew && r.err == nil
+	if large {
+		defer r.reserve(ctx, r.memory.large, 1)()
+	}
+	for ; n > 0 && r.err == nil; n-- {
 		aborted := kmsg.FetchResponseTopicPartitionAbortedTransaction{ProducerID: r.int64(), FirstOffset: r.int64()}
 		if r.skipTags(); len(f.Aborted) < abortedMax {
 			f.Aborted = append(f.Aborted, aborted)
@@ -85,20 +93,37 @@ func (r *fetchReader) partition(ctx context.Context, visit func(committed.Fetche
 	if failed != nil {
 		r.skip(size)
 	} else if size > 0 && r.err == nil {
-		if r.err = r.memory.records.Acquire(ctx, int64(size)); r.err != nil {
+		class := bits.Len(uint(size - 1))
+		if !large && size > PartitionBytesMax {
+			defer r.reserve(ctx, r.memory.large, 1)()
+		} else if !large {
+			defer r.reserve(ctx, r.memory.records, 1<<class)()
+		}
+		if r.err != nil {
 			return
+		} else if size > PartitionBytesMax {
+			f.Batches = make([]byte, size)
+		} else {
+			buf, pooled := buffers[class].Get().(*[]byte)
+			if !pooled {
+				buf = new(make([]byte, 1<<class))
+			}
+			defer buffers[class].Put(buf)
+			f.Batches = (*buf)[:size]
 		}
-		defer r.memory.records.Release(int64(size))
-		buf := buffers.Get().(*[]byte)
-		if *buf = slices.Grow((*buf)[:0], size)[:size]; size <= PartitionBytesMax {
-			defer buffers.Put(buf)
-		}
-		_, r.err = io.ReadFull(r.body, *buf)
-		f.Batches = *buf
+		_, r.err = io.ReadFull(r.body, f.Batches)
 	}
 	if r.err == nil {
 		visit(f, failed)
 	}
+}
+
+// reserve waits for n of a budget.
+func (r *fetchReader) reserve(ctx context.Context, budget *semaphore.Weighted, n int64) (release func()) {
+	if r.err = budget.Acquire(ctx, n); r.err != nil {
+		return func() {}
+	}
+	return func() { budget.Release(n) }
 }
 
 // bytes returns the next n bytes, which are valid until the next call. After an error it returns 8 zero bytes.

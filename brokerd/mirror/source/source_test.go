@@ -20,7 +20,7 @@ import (
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
-// fakeBroker answers the greeting of a connection, and passes the other requests to respond.
+// fakeBroker answers the greeting of a connection if it has a clusterID, and passes the other requests to respond.
 type fakeBroker struct {
 	metadataVersion, fetchVersion int16
 	clusterID                     string
@@ -68,6 +68,9 @@ func (b fakeBroker) serve(conn net.Conn) {
 }
 
 func (b fakeBroker) body(req kmsg.Request) []byte {
+	if b.clusterID == "" {
+		return b.respond(req)
+	}
 	switch r := req.(type) {
 	case *kmsg.ApiVersionsRequest:
 		return (&kmsg.ApiVersionsResponse{ApiKeys: []kmsg.ApiVersionsResponseApiKey{
