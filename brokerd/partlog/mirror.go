@@ -7,8 +7,9 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
-// mirroredSpanMax bounds the offsets from the start to the end of a mirrored log. A gap needs a segment for every
-// 2^31 offsets, so without it a source could create any number of files.
+// mirroredSpanMax bounds the offsets from the first segment to the end of a mirrored log. A gap needs a segment for
+// every 2^31 offsets, so without it a source could create any number of files. The log start offset would not do,
+// because the source moves it, and the segments below it stay until the next Retain.
 const mirroredSpanMax = 1 << 42
 
 // AppendMirrored appends whole batches of another cluster at their own offsets, and writes leaderEpoch into them. They
@@ -17,7 +18,7 @@ const mirroredSpanMax = 1 << 42
 // The error is ErrNonContiguous if a batch starts below the log end or too far above it. The others are those of
 // AppendAsFollower. The batches before an invalid one are appended.
 func (l *Log) AppendMirrored(batches []byte, end int64, leaderEpoch int32) (AppendInfo, error) {
-	filled, refused := fillGaps(batches, offsetSpan{l.StartOffset(), l.EndOffset()}, end, leaderEpoch)
+	filled, refused := fillGaps(batches, offsetSpan{l.view.Load().segments[0].base, l.EndOffset()}, end, leaderEpoch)
 	info, err := l.AppendAsFollower(filled, leaderEpoch)
 	if err != nil {
 		return info, err
@@ -25,7 +26,7 @@ func (l *Log) AppendMirrored(batches []byte, end int64, leaderEpoch int32) (Appe
 	return info, refused
 }
 
-// offsetSpan is the start and the end offset of a log.
+// offsetSpan is the base of the first segment, and the end offset of a log.
 type offsetSpan struct{ start, end int64 }
 
 // fillGaps returns the leading valid batches with their placeholders. It copies them only if there is a gap.
@@ -33,8 +34,8 @@ func fillGaps(batches []byte, log offsetSpan, end int64, leaderEpoch int32) (fil
 	var copied, at int // filled has batches[:copied], and batches[:at] are valid
 	cover := func(upTo, next int64) error {
 		if upTo < log.end || next-log.start > mirroredSpanMax {
-			return fmt.Errorf("%w: the batch starts at offset %d, want the log end offset %d or up to 2^42 more",
-				ErrNonContiguous, upTo, log.end)
+			return fmt.Errorf("%w: the batch starts at offset %d, want from the log end offset %d up to %d",
+				ErrNonContiguous, upTo, log.end, log.start+mirroredSpanMax)
 		}
 		for log.end < upTo {
 			h := recordbatch.Placeholder(log.end, int32(min(upTo-log.end, math.MaxInt32)-1), leaderEpoch)

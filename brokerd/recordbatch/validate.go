@@ -51,8 +51,8 @@ func ValidateStored(b []byte, h Header) error {
 		return fmt.Errorf("%w: base offset %d, last offset delta %d", ErrInvalidRecord, h.BaseOffset, h.LastOffsetDelta)
 	case h.RecordCount < 0 || h.RecordCount-1 > h.LastOffsetDelta:
 		return fmt.Errorf("%w: %d records, last offset delta %d", ErrInvalidRecord, h.RecordCount, h.LastOffsetDelta)
-	case h.IsControl() && len(b) > controlBytesMax:
-		return fmt.Errorf("%w: a control batch of %d bytes", ErrInvalidRecord, len(b))
+	case h.IsControl() && (len(b) > controlBytesMax || h.Codec() != CodecNone): // compaction would compress it again
+		return fmt.Errorf("%w: a control batch of %d bytes with the codec %s", ErrInvalidRecord, len(b), h.Codec())
 	}
 	return nil
 }

@@ -59,6 +59,7 @@ func TestPrepareStopsAtABadBatch(t *testing.T) {
 		"compression":          sealed(func(b []byte) { b[22] |= 7 }),
 		"9 records":            sealed(func(b []byte) { b[60] = 9 }),
 		"delta -":              sealed(func(b []byte) { b[23] = 0xff }),
+		"codec gzip":           sealed(func(b []byte) { b[22] |= byte(recordbatch.AttrControl) | byte(recordbatch.CodecGzip) }),
 		"control batch of": func([]byte) []byte {
 			return sealed(func(b []byte) { b[22] |= byte(recordbatch.AttrControl) })(batch(t, 3, strings.Repeat("x", 99), 0))
 		},
@@ -118,6 +119,20 @@ func TestCompareFindsTheFirstDifference(t *testing.T) {
 	if _, err := Compare(t.Context(), side(t, "ab c", 0),
 		side(t, "ab", 0), Options{To: 3}); !errors.Is(err, ErrNotStable) {
 		t.Errorf("a side that ends early gives %v", err)
+	}
+}
+
+// Only retention deletes the segments below the log start offset, and it runs every few minutes.
+func TestGapsCannotCreateSegmentsWithoutBound(t *testing.T) {
+	log, err := partlog.Open("/log", partlog.Options{FS: partlogtest.New()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []error{nil, partlog.ErrNonContiguous} {
+		_, err := log.AppendMirrored(nil, log.EndOffset()+1<<41+1, 0)
+		if err := errors.Join(err, log.SetStartOffset(log.EndOffset())); !errors.Is(err, want) {
+			t.Fatalf("got %v at offset %d, want %v", err, log.EndOffset(), want)
+		}
 	}
 }
 
