@@ -80,8 +80,10 @@ func (m Mirror) Selector() (s MirrorSelector, err error) {
 }
 
 // Topic reports whether the mirror copies the source's topic of that name. It never copies Kafka's internal topics.
+// Nor does it copy a name that collides with one of Skiff's, because that topic could then not be created.
 func (s MirrorSelector) Topic(name string) bool {
-	internal := IsInternalTopic(name) || name == "__share_group_state" || name == "__remote_log_metadata"
+	normal, _ := normalName(name)
+	internal := IsInternalTopic(normal) || name == "__share_group_state" || name == "__remote_log_metadata"
 	return !internal && s.topics(name) && !s.excluded(name)
 }
 

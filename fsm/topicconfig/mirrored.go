@@ -33,7 +33,8 @@ type Translation struct {
 // here unless the topic sets it; for a local key, it returns the topic's effective value.
 //
 // It sets every value that differs from the inherited one. Whether the source calls a value a default does not matter:
-// Kafka does that for a broker's log.retention.hours.
+// Kafka does that for a broker's log.retention.hours. It leaves out internal.segment.bytes, with which the source could
+// make a file of every batch.
 func FromSource(source map[string]string, inherited func(name string) string) Translation {
 	source = maps.Clone(source)
 	// Before Kafka 3.6, one key held both limits. Skiff's default would refuse timestamps that such a topic accepts.
@@ -54,7 +55,7 @@ func FromSource(source map[string]string, inherited func(name string) string) Tr
 		}
 		switch flush := name == FlushMessages || name == FlushMs; {
 		case IsLocal(name) && !flush, slices.Contains(removed, name):
-		case !known || key.Validate(value) != nil:
+		case !known || len(value) > sourceValueBytesMax || name == InternalSegmentBytes || key.Validate(value) != nil:
 			t.LeftOut = append(t.LeftOut, name)
 		case flush && whole(value) >= whole(inherited(name)): // Kafka's default would turn off a durable cluster's fsync
 		case value != inherited(name):
@@ -63,6 +64,9 @@ func FromSource(source map[string]string, inherited func(name string) string) Tr
 	}
 	return t
 }
+
+// sourceValueBytesMax bounds a value of the source. Padded with spaces or zeros, each could take 32 KiB on every node.
+const sourceValueBytesMax = 64
 
 // unlimited is Long.MAX_VALUE.
 const unlimited = "9223372036854775807"
