@@ -23,6 +23,7 @@ func (b *Broker) newMirrors(peers txn.Peers) *mirror.Manager {
 		FollowTopics: b.client.FollowTopics, Static: b.cfg.Topics, ReplicationFactor: b.cfg.AutoCreated.ReplicationFactor,
 		Memory:        source.NewMemory(int(BudgetsFor(b.cfg.MemoryLimit).Replication), b.cfg.Limits.RequestBytesMax),
 		PlainBytesMax: plainBytesFor(b.cfg.MemoryLimit), Dial: b.cfg.Dial, Logger: b.logger.Named("mirror"),
+		MemoryLimit: b.cfg.MemoryLimit,
 		Groups: mirror.Coordinator{
 			Coordinates: b.groups.Coordinates, Copy: b.groups.Copy, BytesMax: int(BudgetsFor(b.cfg.MemoryLimit).Groups),
 			CreateTopic: func(ctx context.Context) error { return b.server.CreateOffsetsTopic(ctx) },

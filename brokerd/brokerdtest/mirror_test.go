@@ -52,7 +52,7 @@ func newTwoSites(t *testing.T, sourceBrokers, brokers int) *twoSites {
 	return s
 }
 
-func (s *twoSites) start(from *brokerdtest.Cluster, brokers int) {
+func (s *twoSites) start(from *brokerdtest.Cluster, brokers int, changes ...func(*brokerd.Config)) {
 	s.from = from
 	s.dialed.Store(from)
 	s.to = brokerdtest.New(s.t, 1, brokers, func(cfg *brokerd.Config) {
@@ -68,6 +68,9 @@ func (s *twoSites) start(from *brokerdtest.Cluster, brokers int) {
 				return s.dialed.Load().Quorum.Net.Host("mirror").Dial(ctx, address)
 			}
 			return local(ctx, address)
+		}
+		for _, change := range changes {
+			change(cfg)
 		}
 	})
 	s.controller = s.to.Controller()

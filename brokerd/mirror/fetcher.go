@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,15 +18,20 @@ import (
 const (
 	// responseBytesMax is the size that a fetch asks for.
 	responseBytesMax = 16 << 20
+	// smallResponseBytes bounds a fetcher's other responses: the list of brokers, and the offsets of checksMax partitions.
+	smallResponseBytes = 128 << 10
 	// windowBytes is what the partitions of a mirror on one broker may have above their high watermarks. Each has an
 	// equal share, but may always append one response of partitionBytesMin or one batch.
 	windowBytes, partitionBytesMin = 64 << 20, 64 << 10
 	// fetchWait is how long the source waits for records.
-	fetchWait = 500 * time.Millisecond
+	// idlePause is the least time for a fetch that brings none, because a source may respond without waiting.
+	fetchWait, idlePause = 500 * time.Millisecond, 20 * time.Millisecond
 	// replicationPoll and blockedPoll are how often a partition is looked at that waits for followers, or for more.
 	replicationPoll, blockedPoll = 5 * time.Millisecond, 250 * time.Millisecond
 	// checksMax and checkTime bound the checks between two fetches, which must not be checkedFor apart.
 	checksMax, checkTime = 200, time.Second
+	// checkersMax bounds the fetchers of a mirror that check at once. Each holds a batch of both sides, outside of Memory.
+	checkersMax = 4
 )
 
 // fetcher copies the partitions that one broker of the source leads. It has one connection, and ends with it.
@@ -34,6 +40,8 @@ type fetcher struct {
 	broker        int32
 	limiter       *rate.Limiter
 	plainBytesMax int
+	// checkers has an element for each fetcher of the mirror that is checking.
+	checkers chan struct{}
 	// giveBack returns a partition to the router. led counts those of all fetchers.
 	giveBack func(*partition)
 	led      func() int
@@ -133,11 +141,13 @@ func (f *fetcher) round(ctx context.Context) error {
 		sleep.For(ctx, min(wait, blockedPoll))
 		return nil
 	}
-	sent, bytes := time.Now(), 0
+	sent, bytes, moved := time.Now(), 0, false
 	err := f.session.Fetch(ctx, wait, f.limiter.Burst(), func(from source.Partition, got committed.Fetched, err error) {
 		p := f.checked[nameOf(from)]
 		if bytes += len(got.Batches); err == nil {
+			before := p.position
 			err = p.take(got, sent)
+			moved = moved || p.position != before
 		}
 		if f.due[p] = true; err != nil {
 			f.drop(p, err)
@@ -146,7 +156,9 @@ func (f *fetcher) round(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	f.polled.Store(&sent)
+	if f.polled.Store(&sent); !moved {
+		sleep.For(ctx, min(wait, idlePause)-time.Since(sent))
+	}
 	for ; bytes > 0 && err == nil; bytes -= f.limiter.Burst() { // WaitN rejects more than one burst
 		err = f.limiter.WaitN(ctx, min(bytes, f.limiter.Burst()))
 	}
@@ -167,13 +179,22 @@ func (f *fetcher) checkSome(ctx context.Context) error {
 		return err
 	}
 	ends, err := f.conn.Offsets(ctx, some, source.LogEnd)
+	select {
+	case f.checkers <- struct{}{}:
+		defer func() { <-f.checkers }()
+	case <-time.After(checkTime):
+		return err
+	}
 	for i, begun := 0, time.Now(); err == nil && i < len(some) && time.Since(begun) < checkTime; i++ {
 		p, from := f.unchecked[0], some[i]
 		read := func(ctx context.Context, offset int64) (committed.Fetched, error) {
 			return f.conn.Read(ctx, from, source.Position{Offset: offset, MaxBytes: checkBytes})
 		}
 		failed := cmp.Or(starts[i].Err, ends[i].Err)
-		if failed == nil {
+		if failed == nil && starts[i].Offset > ends[i].Offset { // following it would delete the whole copy
+			failed = fmt.Errorf("the source's log start offset %d is above the log end offset %d",
+				starts[i].Offset, ends[i].Offset)
+		} else if failed == nil {
 			failed = p.check(ctx, committed.Side{Start: starts[i].Offset, Read: read},
 				ends[i].Offset, f.plainBytesMax, time.Now())
 		}

@@ -83,7 +83,7 @@ func (c *groupCopier) round(ctx context.Context) ([]problem, error) {
 func (c *groupCopier) report(group, format string, args ...any) {
 	if len(c.problems) < groupProblemsMax {
 		c.problems = append(c.problems,
-			problem{cause: causeGroupOffsets, group: fmt.Sprintf("%.200s", group), detail: fmt.Sprintf(format, args...)})
+			problem{cause: causeGroupOffsets, group: brief(group), detail: brief(fmt.Sprintf(format, args...))})
 	}
 }
 

@@ -49,8 +49,10 @@ type Config struct {
 	// Memory bounds the source's responses, and PlainBytesMax the size to which a check decompresses a batch.
 	Memory        *source.Memory
 	PlainBytesMax int
-	Dial          func(ctx context.Context, address string) (net.Conn, error)
-	Logger        hclog.Logger
+	// MemoryLimit is that of the process, or 0 if it is unknown. It bounds the partitions that a source can add.
+	MemoryLimit int64
+	Dial        func(ctx context.Context, address string) (net.Conn, error)
+	Logger      hclog.Logger
 }
 
 // Manager runs the mirrors of one broker. A broker without a mirror has no goroutine for them.

@@ -39,7 +39,7 @@ func newMirror(cfg *Config, record fsm.Mirror, image func() *fsm.Image, stop con
 	}
 	m.source = source.New(source.Config{
 		ClusterID: m.clusterID, ClientID: fmt.Sprintf("skiff-mirror-%s-%d", m.name, cfg.NodeID),
-		Dial: cfg.Dial, Memory: cfg.Memory, Settings: func() (source.Settings, error) {
+		Dial: cfg.Dial, Memory: cfg.Memory, OwnResponseBytes: smallResponseBytes, Settings: func() (source.Settings, error) {
 			if cfg.Source == nil {
 				return source.Settings{}, errors.New("mirror.config.dir is not set on this broker")
 			}

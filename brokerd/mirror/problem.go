@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -52,9 +53,12 @@ type problem struct {
 	since        time.Time
 }
 
+// brief cuts a text that the source can make as long as a response. The result does not share its memory.
+func brief(text string) string { return fmt.Sprintf("%.1000s", text) }
+
 // problemOf classifies an error.
 func problemOf(err error) problem {
-	p := problem{cause: causeSource, detail: err.Error()}
+	p := problem{cause: causeSource, detail: brief(err.Error())}
 	for _, class := range []struct {
 		err   error
 		cause quorumv1.MirrorCause

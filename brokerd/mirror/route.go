@@ -26,6 +26,7 @@ type router struct {
 	source     *source.Cluster
 	partitions *partitionSet
 	limiter    *rate.Limiter
+	checkers   chan struct{}
 	// wake signals new or returned partitions.
 	wake chan struct{}
 
@@ -42,6 +43,7 @@ func newRouter(m *mirror, record fsm.Mirror) *router {
 	r := &router{
 		cfg: m.cfg, source: m.source, partitions: m.partitions, wake: make(chan struct{}, 1),
 		limiter: rate.NewLimiter(rate.Inf, responseBytesMax), fetchers: map[int32]*fetcher{}, passed: map[*partition]bool{},
+		checkers: make(chan struct{}, checkersMax),
 	}
 	if n := record.BytesPerSecond; n > 0 {
 		// Responses of a tenth of a second leave the disk and the network to the producers in between.
@@ -138,7 +140,7 @@ func (r *router) pass(ctx context.Context, p *partition) {
 	maps.DeleteFunc(r.fetchers, func(_ int32, f *fetcher) bool { return f.hasEnded() })
 	f := &fetcher{
 		source: r.source, broker: p.from.Leader, limiter: r.limiter, plainBytesMax: r.cfg.PlainBytesMax,
-		giveBack: r.takeBack, led: func() int { return len(r.partitions.load()) },
+		checkers: r.checkers, giveBack: r.takeBack, led: func() int { return len(r.partitions.load()) },
 	}
 	f.add(p)
 	r.fetchers[f.broker] = f

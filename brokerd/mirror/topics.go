@@ -19,6 +19,8 @@ const (
 	topicsPerStep = 100
 	// controllerTimeout bounds that request.
 	controllerTimeout = 30 * time.Second
+	// partitionBytes is the memory of all brokers that a partition needs: twice that of three replicas.
+	partitionBytes = 48 << 10
 )
 
 // topicFollower creates the topics of a mirror, and gives them the source's partition counts and configs. It never
@@ -44,10 +46,19 @@ func (t *topicFollower) round(ctx context.Context) (problems []problem, err erro
 		return nil, err
 	}
 	var names []string
+	partitions, most := img.NumPartitions(), int(t.cfg.MemoryLimit/partitionBytes)*img.NumBrokers()
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
+		more := len(topics[name].Partitions)
+		if here, exists := img.TopicByName(name); exists {
+			more = max(more-int(here.NumPartitions()), 0)
+		}
 		switch follows, taken := t.wants(img, name, topics[name]); {
+		case follows && more > 0 && most > 0 && partitions+more > most: // the brokers would run out of memory at each start
+			problems = append(problems, problem{cause: causeTopicRefused, topic: name, detail: fmt.Sprintf(
+				"the cluster would have %d partitions, and mirrors stop at %d; add brokers, or raise their memory limit",
+				partitions+more, most)})
 		case follows:
-			names = append(names, name)
+			names, partitions = append(names, name), partitions+more
 		case taken:
 			problems = append(problems, problem{cause: causeNameTaken, topic: name,
 				detail: "a topic of this name exists here, and does not follow this mirror"})
