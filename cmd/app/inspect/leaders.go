@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // LeaderlessWarning warns if a partition of a coordinator's topic has no leader, because no broker lists its ids then.
@@ -39,6 +40,8 @@ const namedTopicsMax = 1000
 type TopicLeaders struct {
 	ID      [16]byte
 	Leaders []int32
+	// Mirror is the mirror that the topic follows, or "".
+	Mirror string
 }
 
 // MetadataOf returns the brokers and the named topics. It bypasses the client's cache, which can be 5 s old.
@@ -50,7 +53,7 @@ func (a *Admin) MetadataOf(ctx context.Context, topics []string) (*kmsg.Metadata
 	if len(topics) > namedTopicsMax {
 		req.Topics = nil // all
 	}
-	resp, err := req.RequestWith(ctx, a.Kafka)
+	resp, err := wire.AskForMirrors(req).RequestWith(ctx, a.Kafka)
 	if err == nil {
 		resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool { return t.Topic == nil || !wanted[*t.Topic] })
 	}
@@ -70,7 +73,7 @@ func LeadersIn(resp *kmsg.MetadataResponse) map[string]TopicLeaders {
 				leaders[p.Partition] = p.Leader
 			}
 		}
-		topics[*t.Topic] = TopicLeaders{t.TopicID, leaders}
+		topics[*t.Topic] = TopicLeaders{t.TopicID, leaders, wire.MirrorOf(&t)}
 	}
 	return topics
 }

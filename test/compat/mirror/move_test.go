@@ -124,9 +124,10 @@ func (p pair) goBack(t *testing.T, name string) {
 	}
 	committed, err := p.here.admin.FetchOffsets(within(t), name)
 	must(t, err)
-	var offsets kadm.Offsets
-	committed.Each(func(o kadm.OffsetResponse) { offsets.AddOffset(o.Topic, o.Partition, o.At, -1) })
-	must(t, p.old.admin.CommitAllOffsets(within(t), name, offsets))
+	committed.Each(func(o kadm.OffsetResponse) {
+		p.here.skiff(t, "group", "reset", name, fmt.Sprint(o.Topic, "-", o.Partition), "--to-offset", fmt.Sprint(o.At),
+			"--bootstrap-server", p.old.bootstrap())
+	})
 }
 
 // Kafka Streams counts words with exactly_once_v2. It is killed on the source during its work, and continues on Skiff

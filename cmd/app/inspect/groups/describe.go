@@ -247,13 +247,32 @@ func readCommitted(ctx context.Context, a *inspect.Admin, groups []*lag.Group) {
 		}
 		return req
 	}
+	asked := groupNames(slices.DeleteFunc(slices.Clone(groups), func(g *lag.Group) bool { return g.Err != nil }))
 	askCoordinators(ctx, a, groups, request, func(resp *kmsg.OffsetFetchResponse, found func(string, int16) *lag.Group) {
+		if resp.Version < 8 { // before Kafka 3.0, a request has only one group
+			fetchEach(ctx, a, asked, found)
+			asked = nil
+		}
 		for _, d := range resp.Groups {
 			if g := found(d.Group, d.ErrorCode); g != nil {
 				setCommitted(g, d.Topics)
 			}
 		}
 	})
+}
+
+// fetchEach reads the offsets with the client's own routing, which splits the request for old brokers.
+func fetchEach(ctx context.Context, a *inspect.Admin, names []string, found func(string, int16) *lag.Group) {
+	for _, name := range names {
+		req := &kmsg.OffsetFetchRequest{Groups: []kmsg.OffsetFetchRequestGroup{{Group: name, MemberEpoch: -1}}}
+		resp, err := req.RequestWith(ctx, a.Kafka)
+		if g := found(name, 0); g != nil && (err != nil || len(resp.Groups) == 0) {
+			g.Err = cmp.Or[error](err, kerr.UnknownServerError)
+		} else if g != nil {
+			g.Err = kerr.ErrorForCode(resp.Groups[0].ErrorCode)
+			setCommitted(g, resp.Groups[0].Topics)
+		}
+	}
 }
 
 func setCommitted(g *lag.Group, topics []kmsg.OffsetFetchResponseGroupTopic) {
@@ -320,6 +339,7 @@ func readEnds(ctx context.Context, a *inspect.Admin, groups []*lag.Group) (map[s
 				continue
 			}
 			leader := topics[o.Topic].Leaders[o.Partition]
+			o.Mirrored = topics[o.Topic].Mirror != ""
 			if o.Offline = leader < 0; end.Err == nil {
 				o.End, o.Stable = new(end.Offset), end.Offset
 			}

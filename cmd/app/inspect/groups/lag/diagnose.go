@@ -163,6 +163,11 @@ func (g *Group) checkEmpty() {
 		g.Diagnosis.add(symptom{condition: WithoutMembers, cause: cause, harmless: true})
 		return
 	}
+	if !slices.ContainsFunc(waiting, func(o *Offset) bool { return !o.Mirrored }) {
+		const cause = "no consumer has joined; the topics follow a mirror, so the consumers may still run on its source"
+		g.Diagnosis.add(symptom{condition: WithoutMembers, cause: cause, harmless: true})
+		return
+	}
 	g.Diagnosis.Provisional = g.ProtocolType == "" && g.Trend == nil
 	g.Diagnosis.add(symptom{
 		condition: WithoutMembers,

@@ -179,6 +179,8 @@ type Offset struct {
 
 	// Offline reports whether the partition has no leader.
 	Offline bool `json:"-"`
+	// Mirrored reports whether the topic follows a mirror.
+	Mirrored bool `json:"-"`
 	// Start is the log start offset, and Stable the last stable offset. They are valid only if Lag is positive.
 	Start, Stable int64 `json:"-"`
 	// Next is the first record that a consumer gets at the committed offset, or nil if it was not looked up.
