@@ -62,6 +62,7 @@ func TestInvalidMirrorRecordsDoNotFold(t *testing.T) {
 	const (
 		notNew = "is not new"
 		fresh  = "topic name=n id=30; partition topic=30 replicas=1; "
+		again  = "topic name=moved id=30; partition topic=30 replicas=1; "
 	)
 	tooMany := "mirror name=last"
 	for i := range MaxMirrors - 2 {
@@ -80,7 +81,8 @@ func TestInvalidMirrorRecordsDoNotFold(t *testing.T) {
 		{"topic-mirror mirror=site topic=moved id=21", notNew},
 		{"topic-mirror mirror=site topic=copy id=20 source-id=90 promoted", notNew},
 		{"topic-mirror topic=copy id=21 source-id=90 promoted", notNew},
-		{"remove-topic id=21; topic name=moved id=30; partition topic=30 replicas=1; topic-mirror topic=moved id=30", notNew},
+		{"remove-topic id=21; " + again + "topic-mirror mirror=site topic=moved id=30", notNew},
+		{"topic-mirror mirror=old topic=moved id=21", notNew},
 		{fresh + "topic-mirror mirror=none topic=n id=30", "does not exist"},
 		{fresh + "topic-mirror topic=plain id=30", "does not have the id"},
 	} {
@@ -109,6 +111,17 @@ func TestAPromotionOutlivesItsTopicButNotItsMirror(t *testing.T) {
 		if got != step[1] || w.img.MirrorOf("moved") != "" {
 			t.Errorf("after %s: got %q, want %q", step[0], got, step[1])
 		}
+	}
+}
+
+func TestAnotherMirrorCanCopyAPromotedNameAgain(t *testing.T) {
+	w := mirrorWorld(t)
+	w.fold(parseRecords(t, "remove-topic id=21")...)
+	w.fold(parseRecords(t, "topic name=moved id=30; topic-mirror topic=moved id=30; partition topic=30 replicas=1")...)
+	w.fold(parseRecords(t, "remove-mirror name=site")...)
+	mustBeSound(t, w.img)
+	if got := throughSnapshot(t, w.img).MirrorOf("moved"); got != "old" {
+		t.Errorf("the topic follows %q", got)
 	}
 }
 

@@ -20,8 +20,8 @@ type TopicMirror struct {
 	TopicID UUID
 	// SourceTopicID is zero if the source had no topic ids.
 	SourceTopicID UUID
-	// Promoted means that the topic is an ordinary one now. The name is not mirrored again, even after a deletion:
-	// the reset tool of Kafka Streams deletes topics, and would get the old records back.
+	// Promoted means that the topic is an ordinary one now. This mirror does not copy the name again, even after a
+	// deletion: the reset tool of Kafka Streams deletes topics, and would get the old records back. Another mirror can.
 	Promoted bool
 }
 
@@ -120,9 +120,10 @@ func (f *fold) topicMirror(r *metadatav1.TopicMirror) error {
 	}
 	old, exists := f.img.TopicMirror(t.Topic)
 	promotes := exists && !old.Promoted && t.Promoted
+	free := !exists || old.Promoted && old.Mirror != t.Mirror
 	old.Promoted = true
 	e := f.edits[t.TopicID]
-	if marks := !exists && !t.Promoted && e != nil && e.before == nil; !marks && !(promotes && old == t) {
+	if marks := free && !t.Promoted && e != nil && e.before == nil; !marks && !(promotes && old == t) {
 		return violation(37, "topic "+t.Topic, "is not new, and the record does not promote it")
 	}
 	if v := checkTopicMirror(f.img, t.Topic, t); v != nil {

@@ -79,7 +79,7 @@ func (p *partition) resume(start, end int64, now time.Time) {
 	p.position, p.sourceStart, p.fetchedAt = max(p.known.End, start), start, now
 	p.update(func(s *progress) {
 		if from := max(p.known.End, p.skippedTo); start > from && (!s.measuredAt.IsZero() || p.known.End > 0) {
-			s.skippedRecords += start - from
+			s.skippedRecords += min(start-from, 1<<42) // the source's numbers must not overflow the sums
 			if !strings.HasSuffix(p.record.Topic, "-repartition") {
 				s.skipped = problem{cause: causeSkipped, topic: p.record.Topic, since: now,
 					detail: fmt.Sprintf("the source deleted the offsets %d to %d before they were copied", from, start-1)}

@@ -98,6 +98,22 @@ func TestAPartitionWaitsForItsReplicas(t *testing.T) {
 	}
 }
 
+func TestAStoppedPartitionStaysStoppedWhenTheSourceDeletesTheDifference(t *testing.T) { // I39
+	s := newSimulation(t, 1, map[string]int{})
+	s.source.produce(2)
+	s.finish()
+	s.source.batches = nil
+	for s.source.epoch++; s.source.end() < s.log.EndOffset()+5; {
+		s.source.produce(2)
+	}
+	for _, start := range []int64{s.source.start, s.source.end()} {
+		s.source.start, s.checked = start, false
+		if s.step(); s.p.shared.problem.cause != causeDiverged {
+			t.Fatalf("breaks I39: the source starts at offset %d, and the problem is %+v", start, s.p.shared.problem)
+		}
+	}
+}
+
 func TestSkippedRecordsAreAProblemUnlessStreamsHasPurgedThem(t *testing.T) {
 	for topic, want := range map[string]bool{"orders": true, "count-words-repartition": false} {
 		p := &partition{record: fsm.TopicMirror{Topic: topic}, known: replica.MirrorState{End: 10}}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/mirror/source"
@@ -87,10 +88,10 @@ func (t *topicFollower) wants(img *fsm.Image, name string, topic source.Topic) (
 	record, recorded := img.TopicMirror(name)
 	_, exists := img.TopicByName(name)
 	switch {
-	case topic.Err != nil || len(topic.Partitions) == 0 || record.Promoted:
+	case topic.Err != nil || len(topic.Partitions) == 0:
 		return false, false
 	case recorded && record.Mirror == t.record.Name:
-		return record.SameSource(topic.ID), false // the partitions report a new topic id
+		return !record.Promoted && record.SameSource(topic.ID), false // the partitions report a new topic id
 	case topic.Internal || !t.selector.Topic(name) || fsm.CheckTopicName(name) != nil:
 		return false, false
 	}
@@ -113,6 +114,9 @@ func (t *topicFollower) step(ctx context.Context, names []string, topics map[str
 			p := problemOf(fmt.Errorf("DescribeConfigs: %w", err))
 			p.topic = name
 			problems = append(problems, p)
+		} else if t.mayBeAnotherTopic(name, topics[name], configs[name].Values) {
+			problems = append(problems, problem{cause: causeTopicRefused, topic: name, detail: "the source now compacts it, " +
+				"and has no topic id to show that it is the same topic; delete it here, and the mirror copies it again"})
 		} else if change := t.change(name, topics[name], configs[name].Values); change != nil {
 			req.Topics = append(req.Topics, change)
 		}
@@ -132,6 +136,18 @@ func (t *topicFollower) step(ctx context.Context, names []string, topics map[str
 		}
 	}
 	return problems, nil
+}
+
+// mayBeAnotherTopic reports whether a source without topic ids has turned on compaction. It may have created the topic
+// again, and the new policy would then remove records that exist only in the stopped copy.
+func (t *topicFollower) mayBeAnotherTopic(name string, topic source.Topic, configs map[string]string) bool {
+	const key = topicconfig.CleanupPolicy
+	img := t.image()
+	record, copied := img.TopicMirror(name)
+	here, _ := img.ConfigValue(fsm.TopicResource(name), key)
+	here = cmp.Or(here, topicconfig.Inherited(img, t.cfg.Static, name)(key))
+	return copied && !record.Promoted && (record.SourceTopicID.IsZero() || fsm.UUID(topic.ID).IsZero()) &&
+		strings.Contains(configs[key], "compact") && !strings.Contains(here, "compact")
 }
 
 // change returns what the controller needs to know of a topic, or nil if that is here as on the source.

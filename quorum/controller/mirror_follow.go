@@ -78,8 +78,8 @@ func (f *following) follow(t *controllerv1.SourceTopic) *controllerv1.Error {
 	switch limit := f.env.Limits.MaxPartitionsPerRequest; {
 	case invalid != nil && len(t.GetSourceTopicId()) > 0:
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the source's topic id: %v", invalid)
-	case record.Promoted:
-		return itemError(policy, "the topic was promoted from mirror %s, so its name is not mirrored again", record.Mirror)
+	case follows && record.Promoted:
+		return itemError(policy, "the topic was promoted from mirror %s, so only another mirror can copy it again", f.mirror)
 	case follows && !record.SameSource(sourceID):
 		return itemError(policy, "the source's topic has id %s, but the copy is of id %s", sourceID, record.SourceTopicID)
 	case !follows && !f.selector.Topic(t.GetName()):

@@ -17,7 +17,7 @@ import (
 
 // FixUnseen is the next step for a topic or a group that only the operator sees. Kafka hides what a principal may not
 // describe, so the brokers cannot report it.
-const FixUnseen = "if it is new, wait 30 s; otherwise look at `skiff mirror status`, and check that the brokers' user may describe it on the source"
+const FixUnseen = "if it is new, wait 30 s; otherwise check that the brokers' user may describe it on the source"
 
 // groupsTimeout limits the search for groups, so that one broker that is down does not take the time of other steps.
 const groupsTimeout = 5 * time.Second
@@ -138,8 +138,7 @@ func (m *Mirror) uncopiedTopics(ctx context.Context) ([]string, error) {
 		topics, err := m.Source.Topics(ctx, nil)
 		for _, name := range slices.Sorted(maps.Keys(topics)) {
 			t, _ := m.Image.TopicMirror(name)
-			if !topics[name].Internal && m.Selector.Topic(name) && fsm.CheckTopicName(name) == nil &&
-				t.Mirror != m.Name && !t.Promoted {
+			if !topics[name].Internal && m.Selector.Topic(name) && fsm.CheckTopicName(name) == nil && t.Mirror != m.Name {
 				names = append(names, name)
 			}
 		}

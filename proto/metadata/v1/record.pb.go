@@ -3992,7 +3992,7 @@ type TopicMirror struct {
 	TopicId []byte `protobuf:"bytes,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// source_topic_id (16 bytes) is empty if the source has no topic ids.
 	SourceTopicId []byte `protobuf:"bytes,4,opt,name=source_topic_id,json=sourceTopicId,proto3" json:"source_topic_id,omitempty"`
-	// promoted means that the topic is an ordinary one now, and that its name is not mirrored again.
+	// promoted means that the topic is an ordinary one now, and that this mirror does not copy it again.
 	Promoted      bool `protobuf:"varint,5,opt,name=promoted,proto3" json:"promoted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

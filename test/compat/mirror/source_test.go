@@ -58,12 +58,18 @@ func (p pair) aRecreatedTopicStops(t *testing.T) {
 
 	_, err := p.old.admin.DeleteTopic(within(t), "twice")
 	must(t, err)
-	p.old.create(t, "twice", 1)
+	p.old.create(t, "twice", 1, "cleanup.policy=compact")
 	p.old.produce(t, numbered("twice", "other", 10))
 	p.old.produce(t, numbered("twice", "more", 10))
 	p.here.skiff(t, "mirror", "alter", "twice", "--paused=false")
 	p.here.awaitPartitions(t, "twice", "stopped", 1)
 	same(t, "records of the stopped topic", p.here.read(t, "twice"), first)
+	if topics, _ := p.old.admin.ListTopics(within(t)); topics["twice"].ID == (kadm.TopicID{}) {
+		p.here.awaitStatus(t, "twice", "the source now compacts it")
+	}
+	if out := p.here.skiff(t, "topic", "describe", "twice"); strings.Contains(out, "compact") {
+		t.Errorf("the stopped topic has the policy of the new one:\n%s", out)
+	}
 
 	_, err = p.here.admin.DeleteTopic(within(t), "twice")
 	must(t, err)

@@ -22,7 +22,10 @@ var mirrorRules = Suite{
 		mirrorNotices("a transaction gets no marker after a restore", "no marker", "I25"),
 		mirrorNotices("a late response is appended after the promotion", "late", "breaks I37"),
 		mirrorNotices("there is no check after a pause", "pause", "breaks I39"),
-		mirrorNotices("a partition resumes once the difference is deleted", "forget", "breaks I39"),
+		{
+			Name: "a partition resumes once the difference is deleted", Switches: []string{"forget"},
+			Test: "TestAStoppedPartitionStaysStoppedWhenTheSourceDeletesTheDifference", Fails: "breaks I39",
+		},
 		{Name: "compaction keeps mirrored markers", Switches: []string{"markers stay"}, Test: "TestCompactionRemovesMirroredMarkers"},
 	},
 }
