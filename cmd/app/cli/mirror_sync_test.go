@@ -176,6 +176,7 @@ func TestMirrorCheckNamesWhatBlocks(t *testing.T) {
 		s.on(s.from, "acl add --allow-principal User:ANONYMOUS --operation describe --topic secret")
 		s.mirror("check", exit.CodeUnhealthy, "may not read 1 topic (secret)", "cannot read the configs of 1 topic (secret)")
 		s.mirror("check --exclude-topics secret", exit.CodeOK, "1 ACL")
+		s.mirror("check --topics hidden", exit.CodeUnhealthy, "blocks the login sees no topic")
 		writeText(t, s.file, "bootstrap.servers=b1:9192\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=GSSAPI\n"+
 			"sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required;")
 		s.mirror("check", exit.CodeUnhealthy, "blocks", "GSSAPI")

@@ -188,7 +188,7 @@ func (s *mirrorSum) mergeProblems() {
 		}
 		p.Brokers = slices.Sorted(maps.Keys(brokers))
 		p.Code = strings.ToLower(strings.TrimPrefix(p.Cause.String(), "MIRROR_CAUSE_"))
-		p.Text, p.Step = p.explain(s.Name)
+		p.Text, p.Step = p.explain(s.Name, s.ContactSeconds != nil && *s.ContactSeconds < min(p.Seconds, 10))
 		p.Text = human.Printable(fmt.Sprintf("%s: %s (%s)", p.subject(first.GetPartitionId()), p.Text, first.GetDetail()))
 		s.Problems = append(s.Problems, p)
 	}
@@ -198,20 +198,21 @@ func (p *MirrorProblem) subject(partition int32) string {
 	switch {
 	case p.Group != "":
 		return "group " + p.Group
+	case p.Topic == "" && len(p.Brokers) == 1:
+		return fmt.Sprint("broker ", p.Brokers[0])
+	case p.Topic == "":
+		return "brokers " + human.List(p.Brokers)
 	case p.Partitions > 1:
 		return fmt.Sprintf("%s-%d and %s", p.Topic, partition, human.Count(p.Partitions-1, "more partition"))
 	case p.Partitions == 1:
 		return fmt.Sprintf("%s-%d", p.Topic, partition)
-	case p.Topic != "":
-		return "topic " + p.Topic
-	case len(p.Brokers) == 1:
-		return fmt.Sprint("broker ", p.Brokers[0])
 	}
-	return "brokers " + human.List(p.Brokers)
+	return "topic " + p.Topic
 }
 
-// explain returns the effect and the fix of the cause, and sets Note.
-func (p *MirrorProblem) explain(mirror string) (effect string, fix advice.Step) {
+// explain returns the effect and the fix of the cause, and sets Note. sourceUp means that the source has just
+// responded to some broker, although the problem lasts.
+func (p *MirrorProblem) explain(mirror string, sourceUp bool) (effect string, fix advice.Step) {
 	// The source chooses the name. It must match only itself, and must not become a flag.
 	pattern := strings.ReplaceAll(p.Topic, ".", "[.]")
 	if rest, dashed := strings.CutPrefix(pattern, "-"); dashed {
@@ -226,9 +227,12 @@ func (p *MirrorProblem) explain(mirror string) (effect string, fix advice.Step) 
 	case quorumv1.MirrorCause_MIRROR_CAUSE_WRONG_CLUSTER:
 		return "the address leads to a cluster that the mirror cannot follow", next("correct bootstrap.servers in %s.properties on the brokers; `skiff mirror check --source-config FILE` shows where it leads", mirror)
 	case quorumv1.MirrorCause_MIRROR_CAUSE_SOURCE:
+		if sourceUp {
+			return "the source cannot be read", next("the source is running, so check its brokers, the network, and %s.properties in mirror.config.dir of broker %d; `skiff mirror check --source-config FILE` tests a file", mirror, p.Brokers[0])
+		}
 		return "the source cannot be read", next("check the source and the login with `skiff mirror check --source-config FILE`; the brokers keep trying. If the source is lost, run `skiff mirror promote %s .* --source-lost`", mirror)
 	case quorumv1.MirrorCause_MIRROR_CAUSE_DIVERGED, quorumv1.MirrorCause_MIRROR_CAUSE_RECREATED:
-		return "stopped, because the source differs from the copy", next("keep the copy with %s, or run %s, so that the mirror copies the source's version", keep, remove)
+		return "stopped, because the source differs from the copy", next("keep the copy with %s, which is also right if a restore has undone its promotion; or give up the records that exist only here with %s, and the mirror copies the source's version", keep, remove)
 	case quorumv1.MirrorCause_MIRROR_CAUSE_DELETED:
 		return "stopped, because it was deleted on the source", next("keep the copy with %s, or run %s", keep, remove)
 	case quorumv1.MirrorCause_MIRROR_CAUSE_BAD_BATCH:
@@ -248,7 +252,7 @@ func (p *MirrorProblem) explain(mirror string) (effect string, fix advice.Step) 
 		return "the source deleted records before they were copied", next("consumers here skip them without an error; raise the retention on the source, or the mirror's --rate; %s shows the lag", status)
 	case quorumv1.MirrorCause_MIRROR_CAUSE_OPEN_TRANSACTION:
 		p.Note = p.Seconds < 15*60 // the default of transaction.max.timeout.ms, after which it hangs
-		return "waits for an open transaction on the source", next("let its producer end it, or abort it on the source; `skiff mirror check --source-config FILE` lists open transactions")
+		return "waits for an open transaction on the source", next("let its producer end it, or wait for its transaction.timeout.ms; after 15 minutes it hangs, and `skiff mirror check --source-config FILE` lists it")
 	case quorumv1.MirrorCause_MIRROR_CAUSE_GROUP_OFFSETS:
 		return "committed offsets are not copied", next("check that the user of %s.properties may describe the groups on the source, and run `skiff mirror sync %s --group GROUP` before a group moves", mirror, mirror)
 	case quorumv1.MirrorCause_MIRROR_CAUSE_GROUP_ON_BOTH_SIDES:
@@ -261,5 +265,5 @@ func (p *MirrorProblem) explain(mirror string) (effect string, fix advice.Step) 
 
 // ResumeMirror returns the step for a paused mirror. A restore pauses all, and can undo a promotion.
 func ResumeMirror(name string) advice.Step {
-	return advice.Next("run `skiff mirror alter %s --paused=false`; if a restore has undone a promotion, first repeat that with `skiff mirror promote %s TOPIC --source-lost`", name, name)
+	return advice.Next("if a restore has undone a promotion, repeat that with `skiff mirror promote %s TOPIC --source-lost`; then run `skiff mirror alter %s --paused=false`", name, name)
 }

@@ -88,6 +88,16 @@ func TestAMirrorsLagIsZeroOnlyIfNothingIsLeft(t *testing.T) {
 	}
 }
 
+func TestAProblemOfTheWholeSourceNamesTheBroker(t *testing.T) {
+	const failing = `contact_age_ms: 60000 problems {cause: MIRROR_CAUSE_SOURCE partitions: 1 duration_ms: 60000}`
+	for other, lost := range map[string]bool{"contact_age_ms: 100": false, "contact_age_ms: 60000": true} {
+		p := mirrorOf(t, nil, other, failing).Problems[0]
+		if !strings.HasPrefix(p.Text, "broker 2: ") || strings.Contains(p.Fix, "--source-lost") != lost {
+			t.Errorf("beside %s: %s; %s", other, p.Text, p.Fix)
+		}
+	}
+}
+
 // The source chooses the topic's name, so it must not become a flag or match other topics.
 func TestEveryCauseOfAMirrorHasANextCommand(t *testing.T) {
 	var notes []string

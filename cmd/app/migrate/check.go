@@ -69,6 +69,9 @@ func (s *Source) Check(ctx context.Context, selector fsm.MirrorSelector) Check {
 		c.add(Blocks, "cannot list the topics: %v", err)
 	}
 	names := c.selectTopics(topics, selector)
+	if err == nil && len(names) == 0 {
+		c.add(Blocks, "the login sees no topic to copy; a source hides the topics that it may not read, so grant it Read")
+	}
 	s.checkLogs(ctx, &c, names)
 	s.checkConfigs(ctx, &c, names, s.checkBroker(ctx, &c))
 	s.checkGroups(ctx, &c)

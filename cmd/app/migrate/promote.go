@@ -38,7 +38,7 @@ const (
 	StepCompare = "compare the last records"
 	StepWrite   = "promote"
 	StepApply   = "wait for the brokers"
-	StepRecheck = "check the result"
+	StepRecheck = "read the end offsets"
 )
 
 // PromoteOptions says what [Mirror.Promote] does.
@@ -128,7 +128,7 @@ func (p *promotion) prepare(ctx context.Context) (err error) {
 			problem.Cause <= quorumv1.MirrorCause_MIRROR_CAUSE_BAD_BATCH
 		if named := slices.Contains(p.following, problem.Topic); named && stopped && m.Source != nil {
 			return exit.Failed(problem.Fix, "%s", problem.Text)
-		} else if named {
+		} else if named || problem.Topic+problem.Group == "" && m.Source != nil {
 			m.warn("%s", problem.Text)
 		}
 	}
@@ -266,7 +266,8 @@ func (p *promotion) settle(ctx context.Context) error {
 			break
 		}
 	}
-	return exit.Failed("stop the producers on the source and end their transactions, or raise --timeout",
+	return exit.Failed("stop the producers on the source and end their transactions, or raise --timeout; "+
+		"`skiff mirror status` shows whether the mirror can copy",
 		"nothing was promoted after %s: %s", human.Duration(p.m.Cluster.Config().Timeout), human.List(waits))
 }
 

@@ -212,6 +212,8 @@ func refusal(number int64, err error) *exit.Error {
 		fix = "raise the limit with `skiff config set topic NAME max.message.bytes=BYTES`, or pass --compression"
 	case errors.Is(err, kerr.InvalidRecord):
 		fix = "a compacted topic needs a key in each record; pass --key or --key-separator"
+	case errors.Is(err, kerr.PolicyViolation):
+		fix = "a topic that follows a mirror is read-only until `skiff mirror promote`; `skiff topic list` shows that"
 	case errors.Is(err, kerr.InvalidTimestamp):
 		fix = "`skiff config get topic NAME` shows the limits message.timestamp.before.max.ms and message.timestamp.after.max.ms"
 	}

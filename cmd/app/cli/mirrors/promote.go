@@ -16,7 +16,8 @@ import (
 )
 
 // fixLate is the next step for records that the source has got after a promotion.
-const fixLate = "stop that producer; `skiff mirror verify` finds the records, and `skiff topic consume` and `produce` copy them"
+const fixLate = "stop that producer; `skiff mirror verify` finds the first record, and `skiff topic consume` and " +
+	"`produce` copy them. They get other offsets here, so this is reported until the mirror is deleted"
 
 // unhealthy returns an error with the exit code 10.
 func unhealthy(fix, cause string) error {
@@ -78,13 +79,13 @@ func (t *tool) printPromotion(cmd *cobra.Command, r migrate.Promotion, dryRun bo
 		fmt.Fprintf(t.Stderr, "promoted %s\n", human.Count(len(r.Topics), "topic"))
 	}
 	if len(r.Fences) > 0 {
-		fmt.Fprintln(t.Stderr, "to stop forgotten producers, set a fence on the source:")
+		fmt.Fprintln(t.Stderr, "to stop forgotten producers, set a fence on the source; add --command-config for a login:")
 	}
 	for _, fence := range r.Fences {
 		fmt.Fprintln(t.Stderr, " ", fence)
 	}
 	if len(r.LateWrites) > 0 && err == nil {
-		return unhealthy(fixLate, "a producer still writes to the source: "+human.List(r.LateWrites))
+		return unhealthy(fixLate, "the source has got records since the promotion began: "+human.List(r.LateWrites))
 	}
 	return err
 }

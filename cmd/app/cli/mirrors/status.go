@@ -95,6 +95,9 @@ func addStatus(table *output.Rows, s migrate.Status) {
 		table.Add(kind, text)
 		table.Add("  fix", fix)
 	}
+	if s.Paused {
+		add("note", "nothing is copied while the mirror is paused", inspect.ResumeMirror(s.Name).Fix)
+	}
 	for _, p := range s.Problems {
 		add(map[bool]string{false: "problem", true: "note"}[p.Note], p.Text, p.Fix)
 	}
