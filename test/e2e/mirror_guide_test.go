@@ -57,7 +57,9 @@ func TestTheGuideMovesAnApplicationInAndBack(t *testing.T) {
 	options := harness.Options{Controllers: 1, Brokers: 1, Set: []string{"mirror.config.dir=" + dir}}
 	old, c := harness.Start(t, options), harness.Start(t, options)
 	address := old.BootstrapServers()[0]
-	for _, name := range []string{"old.properties", "main.properties", "old-admin.properties", "billing.password"} {
+	for _, name := range []string{
+		"old.properties", "retry.properties", "main.properties", "old-admin.properties", "billing.password",
+	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("bootstrap.servers="+address), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -79,13 +81,19 @@ func TestTheGuideMovesAnApplicationInAndBack(t *testing.T) {
 	shell.Export("SKIFF_SOURCE_CONFIG=old.properties")
 	follow("")
 	await("skiff mirror status old", "3 copying")
+	await("skiff group list", "billing")
+	run("skiff explain group billing", "may still run on its source")
+	run("echo 1 | skiff topic produce invoices 2>&1 || true", "skiff mirror promote")
 	follow("")
 	follow("promoted 2 topics")
 	run("skiff quota list", "billing")
 	run("skiff group describe billing", "5000")
 	run("seq 5513 5530 | skiff topic produce invoices", "")
-	follow("")
+	follow("5512")
 	run(`diff <(seq 5530) <(there topic consume invoices); there group describe billing`, "5520")
+	follow("")
+	await("skiff topic consume invoices | tail -1", "5530")
+	run("skiff mirror status old; skiff mirror verify retry", "")
 	follow("")
 	run("there topic create later --partitions 1; seq 3 | there topic produce later; skiff mirror create main --topics later", "")
 	await("skiff topic consume later | tail -1", "3")
