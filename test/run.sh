@@ -151,9 +151,9 @@ suite() {
 		mirror_jars kraft zookeeper
 		verbose 60m "${RUN:-.}" ./test/compat/mirror -jars "$JARS"
 		;;
-	long/mirror-bench) ## compare a mirror with MirrorMaker 2, on MB=4000 of records and for TURN=20s (needs Linux, java 17 and mvn)
+	long/mirror-bench) ## compare a mirror with MirrorMaker 2, on MB=4000 of records and in rounds of TURN=10s (needs Linux, java 17 and mvn)
 		mirror_jars kraft mirrormaker
-		TAGS= verbose 60m TestBenchmarkBesideMirrorMaker ./test/compat/mirror -jars "$JARS" -mb "${MB:-4000}" -turn "${TURN:-20s}"
+		TAGS= verbose 60m TestBenchmarkBesideMirrorMaker ./test/compat/mirror -jars "$JARS" -mb "${MB:-4000}" -turn "${TURN:-10s}"
 		;;
 	long/registry) ## write and read Avro with the schema registry Karapace (needs pip and KARAPACE=docker, podman, or a Python that has it)
 		verbose 20m TestTheExampleOfTheSchemaRegistryPage ./test/compat/programs -karapace "${KARAPACE:-docker}"

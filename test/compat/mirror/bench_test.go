@@ -27,7 +27,7 @@ import (
 
 var (
 	benchMB = flag.Int("mb", 0, "run the benchmark, with this many MB of records before compression for the first copy")
-	turn    = flag.Duration("turn", 20*time.Second, "duration of each measurement of a latency")
+	turn    = flag.Duration("turn", 10*time.Second, "duration of each round of a latency")
 )
 
 const (
@@ -36,12 +36,33 @@ const (
 	perSecond = 2000
 	// limitedMiB is the value of --rate, in MiB/s.
 	limitedMiB = 20
+	// rounds is how often each latency is measured. One stall of the machine decides the p99 of a single round.
+	rounds = 3
 )
 
 var fastJVM = []string{"-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"}
 
 // figures are the results of one way to copy.
-type figures struct{ mbPerSecond, cpuSecondsPerGB, lagMs float64 }
+type figures struct {
+	mbPerSecond, cpuSecondsPerGB float64
+	lag                          latency
+}
+
+// latency is in ms.
+type latency struct{ p50, p99 float64 }
+
+// inRounds returns the median of each percentile, and logs the rounds.
+func inRounds(t *testing.T, what string, measure func() latency) latency {
+	var p50, p99 []float64
+	for range rounds {
+		l := measure()
+		p50, p99 = append(p50, l.p50), append(p99, l.p99)
+	}
+	t.Logf("%s: p50 %.1f, p99 %.1f", what, p50, p99)
+	slices.Sort(p50)
+	slices.Sort(p99)
+	return latency{p50[rounds/2], p99[rounds/2]}
+}
 
 // A mirror and MirrorMaker 2 take turns between the same two clusters, which have one broker each.
 func TestBenchmarkBesideMirrorMaker(t *testing.T) {
@@ -57,10 +78,10 @@ func TestBenchmarkBesideMirrorMaker(t *testing.T) {
 
 	maker := p.startMirrorMaker(t)
 	theirs := p.measureCopy(t, "old.bulk", append(pids, maker.PID()))
-	theirs.lagMs = p.measureLag(t, "old.live")
+	theirs.lag = p.measureLag(t, p.here.side, "old.live")
 	maker.Kill()
 
-	syscall.Sync()
+	direct := p.measureLag(t, p.old, "live")
 	// The command waits for the brokers' reports, and much of the copy is done by then.
 	file := p.here.writeSource(t, "old", "bootstrap.servers="+p.old.bootstrap())
 	create := exec.Command(harness.Binary(t), "mirror", "create", "old", "--topics", "bulk|live", "--force",
@@ -68,7 +89,7 @@ func TestBenchmarkBesideMirrorMaker(t *testing.T) {
 	create.Env = append(os.Environ(), "SKIFF_DATA="+p.here.Dir())
 	run(t, create)
 	ours := p.measureCopy(t, "bulk", pids)
-	ours.lagMs = p.measureLag(t, "live")
+	ours.lag = p.measureLag(t, p.here.side, "live")
 	alone, beside := p.measureProducers(t)
 
 	row := func(what string, a, b float64, target string) string {
@@ -77,9 +98,11 @@ func TestBenchmarkBesideMirrorMaker(t *testing.T) {
 	t.Log("\n| what | mirror | MirrorMaker 2 | ratio | target |\n|---|---|---|---|---|\n" +
 		row("first copy of lz4 batches, MB/s", ours.mbPerSecond, theirs.mbPerSecond, "at least 3") +
 		row("CPU seconds for each GB, all processes", ours.cpuSecondsPerGB, theirs.cpuSecondsPerGB, "at most 0.3") +
-		row("p99 lag at 2,000 records/s, ms", ours.lagMs, theirs.lagMs, "at most 0.5") +
+		row("median lag at 2,000 records/s, ms", ours.lag.p50, theirs.lag.p50, "") +
+		row("p99 lag, ms", ours.lag.p99, theirs.lag.p99, "at most 0.5") +
+		fmt.Sprintf("\nA consumer of the source itself: median %.1f ms, p99 %.1f ms\n", direct.p50, direct.p99) +
 		"\n| what | during a first copy | without | ratio | target |\n|---|---|---|---|---|\n" +
-		row(fmt.Sprintf("produce p99 on another topic, --rate %dMiB, ms", limitedMiB), beside, alone, "at most 1.5") +
+		row(fmt.Sprintf("produce p99 on another topic, --rate %dMiB, ms", limitedMiB), beside.p99, alone.p99, "at most 1.5") +
 		fmt.Sprintf("\npromote of 100 partitions: %.2f s, target under 3 s", p.measurePromotion(t).Seconds()))
 }
 
@@ -187,9 +210,9 @@ func (l *latencies) add(r *kgo.Record) {
 	}
 }
 
-func (l *latencies) p99() float64 {
+func (l *latencies) percentiles() latency {
 	slices.Sort(l.all)
-	return l.all[len(l.all)*99/100].Seconds() * 1000
+	return latency{l.all[len(l.all)/2].Seconds() * 1000, l.all[len(l.all)*99/100].Seconds() * 1000}
 }
 
 // steady produces at a fixed rate for one turn, and returns the number of records. Each starts with its time.
@@ -212,16 +235,23 @@ func (s side) steady(t *testing.T, topic string, acked func(*kgo.Record)) (sent 
 	return sent
 }
 
-// measureLag returns the p99 from a send to the source until a consumer of the copy has the record, in ms.
-func (p pair) measureLag(t *testing.T, topic string) float64 {
+// measureLag returns the time from a send to the source until a consumer of a topic has the record.
+func (p pair) measureLag(t *testing.T, s side, topic string) latency {
+	return inRounds(t, "lag of "+topic, func() latency { return p.lagOfRound(t, s, topic) })
+}
+
+func (p pair) lagOfRound(t *testing.T, s side, topic string) latency {
 	syscall.Sync()
+	before := p.old.count(t, "live")
 	eventually(t, topic+" has the earlier records", func() error {
-		if got, want := p.here.count(t, topic), p.old.count(t, "live"); got != want {
+		if got, want := s.count(t, topic), p.old.count(t, "live"); got != want {
 			return fmt.Errorf("it has %d of %d", got, want)
 		}
 		return nil
 	})
-	consumer, ages := p.here.client(t, kgo.ConsumeTopics(topic)), latencies{begin: time.Now()}
+	ends, err := s.admin.ListEndOffsets(within(t), topic)
+	must(t, cmp.Or(err, ends.Error()))
+	consumer, ages := s.client(t, kgo.ConsumePartitions(ends.KOffsets())), latencies{begin: time.Now()}
 	defer consumer.Close()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -234,30 +264,31 @@ func (p pair) measureLag(t *testing.T, topic string) float64 {
 	})
 	p.old.steady(t, "live", func(*kgo.Record) {})
 	eventually(t, "the consumer has all records", func() error {
-		if got, want := read.Load(), p.old.count(t, "live"); got != want {
+		if got, want := read.Load(), p.old.count(t, "live")-before; got != want {
 			return fmt.Errorf("it has %d of %d", got, want)
 		}
 		return nil
 	})
 	stop()
 	reader.Wait()
-	return ages.p99()
+	return ages.percentiles()
 }
 
-// measureProducers returns the p99 of a producer on Skiff in ms, without and with a first copy at a limited rate.
-func (p pair) measureProducers(t *testing.T) (alone, beside float64) {
+// measureProducers returns the latency of a producer on Skiff, without and with a first copy at a limited rate.
+func (p pair) measureProducers(t *testing.T) (alone, beside latency) {
 	p.here.skiff(t, "mirror", "alter", "old", "--paused")
-	p.fill(t, "limited", limitedMiB*2*(int(turn.Seconds())+10))
+	p.fill(t, "limited", limitedMiB*2*(rounds*int(turn.Seconds())+10))
 	p.here.create(t, "other", 12)
-	p99 := func() float64 {
+	round := func() latency {
 		ages := latencies{begin: time.Now()}
 		p.here.steady(t, "other", ages.add)
-		return ages.p99()
+		return ages.percentiles()
 	}
-	alone = p99()
+	alone = inRounds(t, "produce alone", round)
 	p.here.mirror(t, "limited", p.old, "--topics", "limited", "--rate", fmt.Sprint(limitedMiB, "MiB"), "--force")
 	p.here.awaitPartitions(t, "limited", "copying", 12)
-	if beside = p99(); p.here.count(t, "limited") == p.old.count(t, "limited") {
+	beside = inRounds(t, "produce beside a first copy", round)
+	if p.here.count(t, "limited") == p.old.count(t, "limited") {
 		t.Error("the copy ended before the measurement, so it was faster than --rate")
 	}
 	p.here.awaitCopy(t, p.old, "limited")
