@@ -141,6 +141,7 @@ func TestDoctorNamesAHostThatFollowersCannotResolve(t *testing.T) {
 			}
 		})
 		broken.Store(true)
+		time.Sleep(time.Second) // a dial that has passed the check must end before the reset
 		c.Quorum.Net.Reset("b2")
 		checkDoctor(t, c, finding.Link, "broker 1 cannot connect to broker 2 at b2:9092", "no such host", "fail too: 3")
 		broken.Store(false)
